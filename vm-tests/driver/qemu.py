@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import lzma
 import re
 import shutil
+import socket
 import tempfile
 from pathlib import Path
 
@@ -77,11 +79,20 @@ class Qemu(Virtual):
             path.unlink(missing_ok=True)
             path.symlink_to("/dev/null")
 
+    def monitor(self, command: str) -> None:
+        """Runs a QMP command, such as `stop` or `cont`."""
+        with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rw") as stream:
+            connection.connect(str(self.folder / "qmp"))
+            for name in ("qmp_capabilities", command):
+                print(json.dumps({"execute": name}), file=stream, flush=True)
+                reply = next(reply for reply in map(json.loads, stream) if reply.keys() & {"return", "error"})
+                assert "return" in reply, reply
+
     def _command(self, line: int) -> list[str]:
         boot = self.root / "boot"
         kernel = next(boot.glob("vmlinuz-*"))
         command = ["qemu-system-x86_64", "-accel", "tcg,thread=multi", "-cpu", "Nehalem", "-smp", "1", "-m", str(MEMORY_MB)]
-        command += ["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"]
+        command += ["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-qmp", f"unix:{self.folder}/qmp,server=on,wait=off"]
         command += ["-kernel", str(kernel), "-initrd", str(boot / "initrd.lab")]
         command += ["-append", f"{QUICK} root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet panic=1 mitigations=off systemd.show_status=no systemd.condition_needs_update=no"]
         for disk in self.disks:

@@ -25,10 +25,22 @@ def violated_rule(old, new, kernel_state):
 
 
 class Exclusiveness(unittest.TestCase):
-    def test_kernel_state_fails_under_its_own_rule(self):
-        self.assertIs(violated_rule(["test"], ["test", "address"], "^test$"), Rule.KERNEL_STATE)
+    def test_kernel_state_may_remain(self):
+        self.assertIsNone(violated_rule(["test"], ["test", "address"], "^test$"))
         self.assertIs(violated_rule(["test"], ["test", "address"], ""), Rule.EXCLUSIVE)
         self.assertIsNone(violated_rule([], ["test", "address"], "^test$"))
+
+    def test_only_the_latest_node_to_start_may_send(self):
+        active = {"alpha": (1, 2, 3, 4, 7), "beta": (3, 4, 5)}
+        activity = {node: [Sample(at, at + 0.1, frozenset(["test"] * (at in times))) for at in range(1, 8)] for node, times in active.items()}
+
+        def check(node, at):
+            History(activity=activity, packets={node: [Sample(at, at, "a packet")]}).check_silent(0)
+
+        for packet in (("alpha", 2), ("beta", 2.5), ("beta", 4), ("alpha", 6.5)):
+            check(*packet)
+        for packet in (("beta", 1.5), ("alpha", 3.5), ("beta", 7.5)):
+            self.assertRaises(Violation, check, *packet)
 
     def test_kernel_state_does_not_hide_an_address(self):
         self.assertIs(violated_rule(["test", "address"], ["test", "address"], "^test$"), Rule.EXCLUSIVE)

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 class Rule(enum.Enum):
     EXCLUSIVE = "active on two nodes"
-    KERNEL_STATE = "kernel state overlapped"
+    KERNEL_STATE = "kernel state acted"
     DURABLE = "acknowledged write lost"
     TRUTHFUL = "false OK"
     TAKEOVER = "takeover failed"
@@ -77,22 +77,18 @@ class History:
     activity: dict[str, list[Activity]] = field(default_factory=dict)
     statuses: dict[str, list[Sample[Status]]] = field(default_factory=dict)
     freezes: list[Sample[str]] = field(default_factory=list)
+    packets: dict[str, list[Sample[str]]] = field(default_factory=dict)
+    """What each candidate has sent from the service's port."""
 
     def check_exclusive(self, since: float, kernel_state: str = "") -> None:
         """Fails if one node was seen active between two sightings of the same process or address on another node.
 
-        An overlap that exists only because of what `kernel_state` matches has its own rule, so that it cannot hide another."""
-        activity = {node: self._running_activity(node, since) for node in self.activity}
-        if kernel_state:
+        What `kernel_state` matches may remain on the other node, and is left to `check_silent`."""
 
-            def killable(sample: Activity) -> Activity:
-                return replace(sample, value=frozenset(item for item in sample.value if not re.search(kernel_state, item)))
+        def killable(sample: Activity) -> Activity:
+            return replace(sample, value=frozenset(item for item in sample.value if not (kernel_state and re.search(kernel_state, item))))
 
-            self._check_overlap({node: list(map(killable, samples)) for node, samples in activity.items()}, since, Rule.EXCLUSIVE)
-        self._check_overlap(activity, since, Rule.KERNEL_STATE if kernel_state else Rule.EXCLUSIVE)
-
-    @staticmethod
-    def _check_overlap(activity: dict[str, list[Activity]], since: float, rule: Rule) -> None:
+        activity = {node: list(map(killable, self._running_activity(node, since))) for node in self.activity}
         for node, other in permutations(activity, 2):
             sightings = [sample for sample in activity[other] if sample.value]
             first_seen: dict[str, float] = {}
@@ -102,13 +98,27 @@ class History:
                 for rival in sightings:
                     if active_since <= rival.start and rival.end <= sample.start:
                         evidence = f"{node} had {sorted(sample.value)} while {other} had {sorted(rival.value)}"
-                        raise Violation(rule, f"after {rival.start - since:.1f} s, {evidence}")
+                        raise Violation(Rule.EXCLUSIVE, f"after {rival.start - since:.1f} s, {evidence}")
+
+    def check_silent(self, since: float) -> None:
+        """Fails if a node sent the service's traffic although another node had started the service more recently."""
+        starts = [
+            Sample(before.start, after.end, node)
+            for node, samples in self.activity.items()
+            for before, after in pairwise([Sample(0, 0, frozenset[str]()), *samples])
+            if after.value and not before.value
+        ]
+        for node, packets in self.packets.items():
+            for packet in (it for it in packets if it.end >= since and not self._is_frozen(node, it)):
+                own = max((it.end for it in starts if it.value == node and it.start <= packet.end), default=-math.inf)
+                if rival := next((it for it in starts if it.value != node and own < it.end <= packet.start), None):
+                    raise Violation(Rule.KERNEL_STATE, f"{node} sent {packet.value} {packet.start - rival.end:.1f} s after {rival.value} had started")
+
+    def _is_frozen(self, node: str, sample: Sample[T]) -> bool:
+        return any(it.value == node and it.start <= sample.end and sample.start <= it.end + THAW_TIME for it in self.freezes)
 
     def _running_activity(self, node: str, since: float) -> list[Activity]:
-        def frozen(sample: Activity) -> bool:
-            return any(it.value == node and it.start <= sample.end and sample.start <= it.end + THAW_TIME for it in self.freezes)
-
-        return [Sample(it.start, it.end, frozenset()) if frozen(it) else it for it in self.activity[node] if it.end >= since]
+        return [Sample(it.start, it.end, frozenset()) if self._is_frozen(node, it) else it for it in self.activity[node] if it.end >= since]
 
     def check_durable(self, stored: set[int], read_at: float) -> None:
         acknowledged = {it.value.number for it in self.requests if it.value.ok and it.end < read_at}

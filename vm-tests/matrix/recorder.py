@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import itertools
 import json
+import socket
+import struct
 import threading
 import time
 from collections.abc import Callable
 from functools import partial
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, TextIO, TypeVar
 
@@ -18,8 +21,24 @@ from .workload import CANDIDATES
 REQUEST_INTERVAL = 0.25
 ACTIVITY_INTERVAL = 0.2
 STATUS_INTERVAL = 2.0
+ETH_P_ALL = 3
+SO_TIMESTAMP = 29
+TCP_RESET = 4
 
 T = TypeVar("T")
+
+
+def service_packet(packet: bytes, ether_type: int, port: int) -> str | None:
+    """Describes an IP packet from `port`. A reset is how a closed port answers, so it does not count."""
+    if ether_type == 0x0800:
+        protocol, source, segment = packet[9], packet[12:16], packet[(packet[0] & 15) * 4 :]
+    elif ether_type == 0x86DD:
+        protocol, source, segment = packet[6], packet[8:24], packet[40:]
+    else:
+        return None
+    if segment[:2] == port.to_bytes(2, "big") and (protocol == socket.IPPROTO_UDP or (protocol == socket.IPPROTO_TCP and not segment[13] & TCP_RESET)):
+        return f"a packet from {ip_address(source)} port {port}"
+    return None
 
 
 class Channel:
@@ -54,6 +73,22 @@ class Recorder:
             self._poll(partial(self._activity, Channel(testbed[name], 0)), ACTIVITY_INTERVAL, self.history.activity.setdefault(name, []))
         for name in self.workload.nodes:
             self._poll(partial(self._status, Channel(testbed[name], 1)), STATUS_INTERVAL, self.history.statuses.setdefault(name, []))
+        if self.workload.kernel_port:
+            self.history.packets = {name: [] for name in CANDIDATES}
+            threading.Thread(target=self._capture, daemon=True).start()
+
+    def _capture(self) -> None:
+        """Listens on the candidates' switch ports, which receive their packets even during a partition."""
+        with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_P_ALL)) as wire:
+            wire.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+            wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 24)
+            while not self.stopped.is_set():
+                packet, ancillary, _, (interface, ether_type, direction, *_) = wire.recvmsg(128, 64)
+                node = interface.partition("-")[2]
+                if node in CANDIDATES and direction != socket.PACKET_OUTGOING and (text := service_packet(packet, ether_type, self.workload.kernel_port)):
+                    seconds, microseconds = struct.unpack("ll", ancillary[0][2])
+                    at = seconds + microseconds / 1e6 - time.time() + time.monotonic()
+                    self.history.packets[node].append(Sample(at, at, text))
 
     def _poll(self, observe: Callable[[], T], interval: float, samples: list[Sample[T]]) -> None:
         def record() -> None:

@@ -22,6 +22,7 @@ class Trial:
     def __init__(self, testbed: Testbed, history: History) -> None:
         self.testbed, self.history, self.workload = testbed, history, testbed.workload
         self.started = time.monotonic()
+        self.silent_since = self.started
         self.takeover_timeout = TAKEOVER_TIMEOUT
         self.detection_time = DETECTION_TIME
         self.violations: list[Violation] = []
@@ -37,6 +38,10 @@ class Trial:
                 self.check_stored(self.workload.stored)
         with self.collect():
             self.history.check_exclusive(self.started, self.workload.kernel_state)
+        with self.collect():
+            self.history.check_silent(self.silent_since)
+            if self.workload.kernel_state and not any(self.history.packets.values()):
+                raise Violation(Rule.WORKLOAD, "the oracle has captured none of the service's packets")
         with self.collect():
             self.history.check_truthful(self.started, self.workload.client_delay, self.detection_time)
         return completed

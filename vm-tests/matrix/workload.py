@@ -34,6 +34,8 @@ class Workload:
     """A command that succeeds where the service is active, for a service that has no permanent process."""
     kernel_state: str = ""
     """A regular expression for the signs of activity that only the service's stop command can remove."""
+    kernel_port: int = 0
+    """The TCP or UDP port from which that state must send nothing once the successor has started."""
     crash: str = ""
     """A command that crashes the service. By default, `processes` receive SIGKILL. With STOP for KILL, it makes the service hang."""
     omitted_faults: tuple[str, ...] = ()

@@ -30,6 +30,20 @@ in
   };
 
   networking.firewall.allowedTCPPorts = [ 2049 ];
+  # A former primary must not serve stale data on its own address.
+  networking.nftables = {
+    enable = true;
+    tables.nfs = {
+      family = "inet";
+      content = ''
+        chain output {
+          type filter hook output priority filter
+          ip saddr 192.0.2.100 accept
+          oif != lo tcp sport 2049 drop
+        }
+      '';
+    };
+  };
   services.nfs = {
     server.enable = isCandidate;
     server.exports = "/srv/nfs/export 192.0.2.0/24(rw,sync,no_subtree_check,fsid=0)";

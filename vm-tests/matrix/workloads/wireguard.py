@@ -1,5 +1,6 @@
 """WireGuard, with a ping through the tunnel per request. The client uses wireguard-go, so the host's kernel needs no WireGuard."""
 
+from ..kernel_state import outlive_lease
 from ..oracle import Rule, Violation
 from ..testbed import Testbed
 from ..trial import Trial
@@ -23,12 +24,17 @@ def client_keeps_the_service_address(trial: Trial) -> None:
     if f"{ADDRESS}:51820" not in (endpoints := trial.testbed["client"].succeed("wg show office endpoints")):
         raise Violation(Rule.WORKLOAD, f"the client has moved to another endpoint: {endpoints}")
 
+    outlive_lease(trial, lambda node: node.execute("ping -q -i 0.2 -w 3 10.8.0.2"))
+    trial.testbed["client"].succeed("systemctl restart wg-quick@office")  # it has followed the negative control
+    trial.wait_protected()
+
 
 WORKLOAD = Workload(
     title="WireGuard",
     request="ping -q -c 1 -W 1 10.8.0.1 > /dev/null",
     active_test="test -d /sys/class/net/wg0",
     kernel_state="^test$",
+    kernel_port=51820,
     crash="ip link set wg0 down",
     client_delay=HANDSHAKE_DELAY,
     test_packages={"client": "wireguard-tools wireguard-go"},

@@ -10,7 +10,7 @@ UNITS = {
 for node in (alpha, beta):
     for name, text in UNITS.items():
         (node.root / "etc/systemd/system" / name).write_text(text)
-    (node.root / "etc/undo").write_text("#!/bin/sh\n")
+    (node.root / "etc/undo").write_text("#!/bin/sh\ntouch /run/undone\n")
     (node.root / "etc/undo").chmod(0o755)
 start_all()
 alpha.wait_until_succeeds("hotspare status", 120)
@@ -28,8 +28,7 @@ with subtest("after the gate is killed while the group is still starting"):
     beta.succeed("test -d /run/wg0; rm /run/slow; systemctl kill --signal=KILL cluster-lease.service")
     beta.wait_until_fails("test -d /run/wg0", timeout=30)
     alpha.wait_for_unit("cluster-up.service", timeout=40)
-    alpha.wait_until_succeeds("(! hotspare status) | grep 'slow.service was skipped'", 30)
-    beta.succeed("systemctl reset-failed slow.service; rm /run/hotspare/slow.service.unclean")
+    beta.wait_for_file("/run/undone", 30)
     alpha.wait_until_succeeds("hotspare status", 40)
 
 with subtest("the only candidate runs them before it takes the group again"):
@@ -43,7 +42,7 @@ with subtest("the only candidate runs them before it takes the group again"):
     beta.succeed("systemctl start cluster-standby.target")
     alpha.wait_until_succeeds("hotspare status", 40)
 
-with subtest("a stop command that is killed makes the node ineligible until an operator has cleaned up"):
+with subtest("a stop command that is killed makes the node ineligible until it has been repeated"):
     alpha.succeed("touch /run/hang; systemctl kill --signal=KILL cluster-lease.service")
     alpha.wait_until_succeeds("pgrep -fx 'sleep 1003'", 30)
     beta.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service is still stopping'", 30)
@@ -51,12 +50,13 @@ with subtest("a stop command that is killed makes the node ineligible until an o
     alpha.wait_until_succeeds("systemctl show -P ActiveState hotspare-strays | grep -x activating", 30)
     alpha.succeed("systemctl start hotspare-strays; pgrep -fx 'sleep 1003'", timeout=60)
     alpha.succeed("kill -KILL $(systemctl show -P ControlPID tunnel@wg0.service)")
-    beta.wait_until_succeeds("(! hotspare status) | grep 'systemctl reset-failed tunnel@wg0.service'", 30)
+    alpha.wait_until_succeeds("grep hotspare-stop- /proc/$(pgrep -fx 'sleep 1003')/cgroup", 30)
     alpha.succeed("systemctl reset-failed; systemctl restart hotspare-leased")  # as in a NixOS switch
-    alpha.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service did not finish'", 30)
+    alpha.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service is still stopping'", 30)
     beta.fail("hotspare switchover")
-    alpha.succeed("rm -r /run/hang /run/wg0 /run/hotspare/tunnel@wg0.service.unclean")
+    alpha.succeed("rm /run/hang; kill -KILL $(systemctl show -P ControlPID hotspare-stop-tunnel@wg0)")
     beta.wait_until_succeeds("hotspare status", 30)
+    alpha.fail("test -d /run/wg0")
 
 with subtest("so does one that cannot start, and a reload does not hide it"):
     beta.succeed("rm /etc/undo; systemctl kill --signal=KILL cluster-lease.service")
@@ -65,3 +65,7 @@ with subtest("so does one that cannot start, and a reload does not hide it"):
     beta.succeed("systemctl daemon-reload; systemctl restart hotspare-leased")
     beta.wait_until_succeeds("(! hotspare status) | grep 'systemctl reset-failed slow.service'", 30)
     alpha.fail("hotspare switchover")
+
+with subtest("an operator can declare it done"):
+    beta.succeed("systemctl reset-failed slow.service; rm /run/hotspare/slow.service.unclean")
+    alpha.wait_until_succeeds("hotspare status", 30)

@@ -1,22 +1,40 @@
-# A node is not a ready standby after the gate has killed a daemon's ExecStopPost=, even if systemd restarts the daemon.
-# lab-config: unit "plain.service"; unit "restarting.service"; outage-budget "8s"; hold-down "1s"
+# The stop commands of daemons and of a generated service finish after a lost lease, and the node is ready again unaided.
+# lab-config: unit "plain@a.service"; unit "restarting.service"; unit "script.service"; outage-budget "4s"; hold-down "1s"
 # lab-slow: yes
-DAEMON = "[Service]\nExecStartPre=mkdir /run/%N\nExecStart=sleep infinity\nExecStopPost=sh -c 'sleep 2; rmdir /run/%N'\n"
+DAEMON = "[Service]\nExecStartPre=mkdir /tmp/left-%N\nExecStart=sleep infinity\n"
+UNDO = "sh -c 'sleep 1; test -O /tmp/left-%N && rmdir /tmp/left-%N'\n"
+SCRIPT = f"[Service]\nType=forking\nRemainAfterExit=yes\nGuessMainPID=no\nExecStart=mkdir /tmp/left-%N\nExecStop={UNDO}"
 for node in (alpha, beta):
-    (node.root / "etc/systemd/system/plain.service").write_text(DAEMON)
-    (node.root / "etc/systemd/system/restarting.service").write_text(DAEMON + "Restart=always\n")
+    (node.root / "etc/systemd/system/plain@.service").write_text(f"{DAEMON}User=daemon\nExecStopPost={UNDO}")
+    (node.root / "etc/systemd/system/restarting.service").write_text(f"{DAEMON}Restart=always\nExecStopPost=-{UNDO}")
+    (node.root / "etc/script.service").write_text(SCRIPT)
+    generator = node.root / "usr/lib/systemd/system-generators/script"
+    generator.write_text("#!/bin/sh\ncp /etc/script.service $3\n")
+    generator.chmod(0o755)
 start_all()
 alpha.wait_until_succeeds("hotspare status", 120)
-alpha.require_unit_state("plain.service")
-alpha.block()
-beta.wait_for_unit("cluster-up.service", timeout=60)
-alpha.unblock()
 
-for name in ("plain", "restarting"):
-    with subtest(f"{name}.service has cleaned up or is reported"):
-        alpha.wait_until_succeeds(f"test ! -d /run/{name} || (! hotspare status -v) | grep 'stop command of {name}.service'", 30)
+with subtest("after a partition"):
+    t.assertEqual(len(alpha.succeed("ls -d /tmp/left-*").split()), 3)
+    alpha.block()
+    beta.wait_for_unit("cluster-up.service", timeout=30)
+    alpha.wait_until_fails("ls -d /tmp/left-*", 20)
+    alpha.unblock()
+    beta.wait_until_succeeds("hotspare status", 30)
 
-with subtest("the node is ready again after the cleanup"):
-    alpha.succeed("systemctl reset-failed; rm -rf /run/plain /run/restarting /run/hotspare/*.unclean")
-    beta.wait_until_succeeds("hotspare status", 60)
-    beta.succeed("hotspare switchover")
+with subtest("a command that fails is reported and retried"):
+    beta.succeed("touch /tmp/left-plain@a/obstacle; systemctl kill --signal=KILL cluster-lease.service")
+    alpha.wait_until_succeeds("(! hotspare status) | grep 'stop command of plain@a.service'", 30)
+    beta.succeed("rm /tmp/left-plain@a/obstacle")
+    alpha.wait_until_succeeds("hotspare status", 60)
+    beta.fail("ls -d /tmp/left-*")
+    beta.fail("ls /run/systemd/system/hotspare-stop-*")
+
+with subtest("the only candidate cleans up before it takes the group again"):
+    beta.succeed("systemctl stop cluster-standby.target")
+    alpha.wait_until_fails("hotspare status", 30)
+    alpha.succeed("systemctl kill --signal=KILL cluster-lease.service")
+    alpha.wait_until_fails("systemctl is-active cluster-up.service", 30)
+    alpha.wait_until_succeeds("systemctl is-active cluster-up.service", 60)
+    alpha.fail("journalctl -o cat -t mkdir | grep .")
+    alpha.require_unit_state("plain@a.service")

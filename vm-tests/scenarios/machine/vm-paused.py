@@ -1,0 +1,53 @@
+# A guest that is paused with its clocks stopped serves again when it resumes: for at most 9/12 of a lease, and less if it hears its peers.
+# lab-machines: alpha
+# lab-kernel: release
+# lab-config: outage-budget "11s"; hold-down "1s"; moves-per-hour 0
+# lab-slow: yes
+import time
+
+from machine_leads import SLOW, machine_leads
+
+LEASE = 10
+# Prints the guest's uptime when the group's last process has gone, without starting a program.
+WATCH = """exec 3<> <(:)
+while read -r _ populated < /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events && ((populated)); do read -t 0.05 -u 3; done
+read -r now _ < /proc/uptime
+echo $now > /run/ended
+"""
+
+
+def uptime():
+    return float(alpha.succeed("cat /proc/uptime").split()[0])
+
+
+def overlap(is_cut_off):
+    """Pauses alpha until beta serves, and returns for how long alpha's processes ran after that."""
+    alpha.succeed("rm -f /run/ended; systemd-run -q -p Type=exec bash /root/watch")
+    began = time.monotonic()
+    before = uptime()
+    alpha.monitor("stop")
+    if is_cut_off:
+        alpha.block()
+    beta.wait_for_unit("cluster-up.service", timeout=SLOW)
+    alpha.monitor("cont")
+    t.assertLess(uptime() - before, time.monotonic() - began - LEASE / 2, "the guest's clock kept running")
+    seconds = float(alpha.wait_until_succeeds("grep . /run/ended", SLOW)) - before
+    log.info(f"active for {seconds:.2f} s after the pause, with a lease of {LEASE} s")
+    alpha.fail("ip -o addr show to 192.0.2.100 | grep .")
+    alpha.unblock()
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", SLOW)
+    beta.require_unit_state("cluster-primary.target")
+    return seconds
+
+
+machine_leads(alpha, beta, witness, client)
+client.succeed("systemctl stop watcher")
+alpha.copy_text("/root/watch", WATCH)
+
+with subtest("cut off, it is killed at 9/12 of the lease and gone by 10/12"):
+    t.assertTrue(LEASE * 4 / 12 < overlap(is_cut_off=True) < LEASE * 10 / 12)
+
+with subtest("connected, it stops by its next renewal"):
+    beta.succeed("hotspare switchover --to alpha", timeout=SLOW)
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", SLOW)
+    t.assertLess(overlap(is_cut_off=False), LEASE * 5 / 12)
