@@ -22,7 +22,6 @@ with subtest("the service runs through the override"):
     log.info(alpha.succeed(f'echo y | script -qec "{FORCE}" /dev/null'))
     alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].copies == [\"alpha\"]'")
     written = wait_writes(alpha)
-    log.info(alpha.execute("hotspare status -v; hotspare status --json | grep margin; journalctl -o short-precise -n 60")[1])
     t.assertEqual(alpha.get_unit_property("writer.service", "InvocationID"), invocation)
     t.assertEqual(epoch(alpha), 1)
 
