@@ -27,6 +27,18 @@ def limit_space(node, size):
     node.succeed(f"mount -t tmpfs -o size={size} tmpfs {STATE}; systemctl restart hotspare-replicate@data")
 
 
+def diverge():
+    beta.block()
+    alpha.succeed(f"echo invoice-6271 > {DATA}/invoice; sync -f {DATA}", timeout=60)
+    alpha.crash()
+    beta.unblock()
+    beta.wait_until_succeeds("hotspare force --takeover-from alpha --yes", timeout=60)
+    beta.wait_for_unit("app.service", timeout=60)
+    beta.succeed(f"head -c 5M /dev/urandom > {DATA}/newer; sync -f {DATA}")
+    alpha.start()
+    wait_for_report(beta, "is not resynced")
+
+
 DataSite(alpha, beta, witness)
 witness.crash()
 alpha.succeed(f"echo balance-100000 > {DATA}/account")
@@ -56,26 +68,30 @@ with subtest("the good version of a block that is damaged on the primary is save
     alpha.wait_until_succeeds("hotspare status", timeout=40)
 
 with subtest("the resync of a diverged primary stops if there is too much to save"):
-    beta.block()
-    alpha.succeed(f"echo invoice-6271 > {DATA}/invoice; sync -f {DATA}", timeout=60)
     alpha.succeed(f"echo 'tmpfs {STATE} tmpfs size=1M' >> /etc/fstab; sync /etc/fstab")
-    alpha.crash()
-    beta.unblock()
-    beta.wait_until_succeeds("hotspare force --takeover-from alpha --yes", timeout=60)
-    beta.wait_for_unit("app.service", timeout=60)
-    beta.succeed(f"head -c 5M /dev/urandom > {DATA}/newer; sync -f {DATA}")
-    alpha.start()
-    wait_for_report(beta, "is not resynced")
+    diverge()
     beta.fail(IN_SYNC)
     t.assertEqual(recover(alpha, "invoice"), "invoice-6271")
 
 with subtest("it continues when there is space, and the saved version survives a switchover"):
     alpha.succeed(f"mount -o remount,size=256M {STATE}")
     beta.wait_until_succeeds(IN_SYNC, timeout=60)
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready'", timeout=30)
     wait_for_report(beta, "version is saved")
     beta.succeed("hotspare switchover")
     alpha.fail(f"test -e {DATA}/invoice")
     t.assertEqual(recover(alpha, "invoice"), "invoice-6271")
-    alpha.succeed(f"{SAVED} --discard")
+    alpha.succeed(f"{SAVED} --to /var/tmp/image; {SAVED} --discard")
     alpha.wait_until_succeeds("hotspare status", timeout=40)
     alpha.succeed("hotspare volume verify data")
+
+with subtest("discarding lets a stopped resync finish"):
+    alpha.succeed("sed -i s/size=1M/size=16k/ /etc/fstab; sync /etc/fstab")
+    diverge()
+    alpha.succeed(f"{SAVED} --discard")
+    beta.wait_until_succeeds("hotspare status", timeout=60)
+
+with subtest("an exported version can be restored"):
+    run(alpha, "hotspare volume restore data --from /var/tmp/image --discard --yes")
+    alpha.succeed(f"grep invoice-6271 {DATA}/invoice")
+    alpha.wait_until_succeeds("hotspare status", timeout=60)
