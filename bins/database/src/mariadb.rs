@@ -569,8 +569,12 @@ impl Adapter for Mariadb {
     }
 
     fn write_stamp(&mut self, Stamp { generation, number }: &Stamp) -> Result<u64> {
+        // Without the column list, this would need a lock that a waiting `GRANT` holds.
         let write = |replicated| {
-            format!("REPLACE mysql.hotspare_stamp VALUES ({replicated}, '{generation}', {number});")
+            format!(
+                "REPLACE mysql.hotspare_stamp (replicated, generation, number) \
+                 VALUES ({replicated}, '{generation}', {number});"
+            )
         };
         if let Serving {
             wait: Wait::All(_),

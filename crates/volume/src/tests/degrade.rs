@@ -163,7 +163,7 @@ fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
     harness.run(2200);
     harness.sets(1, &[A], &[A]);
     harness.submit(Request {
-        range: range(0, SIZE),
+        range: range(SIZE / 2, SIZE / 2),
         ..write(0)
     });
     harness
@@ -173,15 +173,18 @@ fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
     harness.connect();
     for tag in 1..=100 {
         harness.submit(Request {
-            range: range(0, 1 << 20),
+            range: range((tag % 2) << 20, 1 << 20),
             ..write(tag)
         });
     }
     assert!(harness.completed.len() < 10, "the writers are slowed");
 
     while !harness.copies[&A].resync_remaining().is_empty() {
-        harness.run(300);
+        // The link delivers in order, and only data takes time.
         let (node, id, task) = harness.stalled_tasks.pop_front().expect("B has work");
+        if matches!(task, DiskTask::Write { .. }) {
+            harness.run(300);
+        }
         let done = harness.done(node, id, task);
         harness.input(node, done);
     }
