@@ -1,6 +1,7 @@
 //! Keeps a unit that has been gated from starting without a gate, until it is released.
 
 use hotspare_bus::Unit;
+use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::shell_quote;
 use hotspare_host::paths::GATED_UNITS;
@@ -163,6 +164,19 @@ pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec
     blocked_units()
         .filter(|unit| !foreign.iter().any(|it| it.units.contains(unit)))
         .filter_map(describe)
+        .collect()
+}
+
+/// Describes the enabled units that a boot would skip, unless a group of other nodes may have them.
+pub fn blocked_at_boot(config: &Config, me: &str) -> Vec<String> {
+    if !former::foreign_groups(config, me).is_empty() {
+        return Vec::new();
+    }
+
+    let loaded = LoadedUnits::default();
+    blocked_units()
+        .filter(|unit| membership::is_enabled(&loaded, unit))
+        .map(|unit| format!("the enabled unit {}", describe_block(&unit)))
         .collect()
 }
 

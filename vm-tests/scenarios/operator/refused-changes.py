@@ -51,6 +51,7 @@ for reason, text in CHANGES.items():
         beta.copy_text(FILE, text)
         for command in ("push --force", "apply", "apply --dry-run"):
             t.assertIn(reason, beta.fail(f"hotspare {command} 2>&1"))
+        t.assertIn(reason, beta.succeed("hotspare check"))
         beta.succeed(RESTART)
         assert_beta_runs(good, admitted)
         status = beta.execute("hotspare status 2>&1")[1]

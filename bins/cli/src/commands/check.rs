@@ -2,7 +2,7 @@
 
 use hotspare_checks::components;
 use hotspare_config::PATH;
-use hotspare_daemon::permissions;
+use hotspare_daemon::{active_config, permissions};
 use hotspare_host::prelude::*;
 use hotspare_node::active;
 use hotspare_ui::format;
@@ -43,6 +43,9 @@ pub fn check(file: &Path) -> Result<Exit> {
         config.voters.len(),
         groups.join(", ")
     );
+    if permissions::is_installed(file) {
+        print_notes(active_config::load_admitted(file).err().map(String::from));
+    }
     print_caveats(&config);
     print_notes(hotspare_checks::locations::problems(&config));
     print_notes(hotspare_checks::notes(&config));

@@ -2,6 +2,7 @@
 
 use hotspare_checks::{Finding, Grade, Report, check_all, start};
 use hotspare_cluster::network::PortTest;
+use hotspare_cluster::retire;
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, active_config, identity, permissions, print};
 use hotspare_remote::login;
@@ -31,6 +32,9 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
 
     if permissions::is_installed(file) {
         if !only_start {
+            for text in retire::blocked_at_boot(&config, &me.name) {
+                report.warn("unit", text);
+            }
             check_ports(&config, &mut report);
             match Snapshot::collect() {
                 Ok(snapshot) => {
