@@ -330,8 +330,8 @@ fn a_pair_with_data_changes_its_failover_only_while_connected_and_paused() {
         ..fenced.clone()
     };
     for (paused, answering) in [(true, true), (true, false), (false, true)] {
-        let peer = hotspare_local::VoterSummary {
-            name: "alpha".into(),
+        let peer = |name: &String| hotspare_local::VoterSummary {
+            name: name.clone(),
             answering,
             silent_ms: None,
             refuses: false,
@@ -339,7 +339,7 @@ fn a_pair_with_data_changes_its_failover_only_while_connected_and_paused() {
         let group = GroupStatus {
             name: "default".into(),
             paused,
-            voters: vec![peer],
+            voters: fenced.voters.iter().map(peer).collect(),
             ..GroupStatus::default()
         };
         let lease = NodeStatus {

@@ -15,7 +15,6 @@ const DIRECT_READERS: &[&str] = &[
     "crates/agent/src/other_cluster.rs",
     "crates/cluster/src/apply.rs",
     "crates/cluster/src/impact.rs",
-    "crates/cluster/src/retire.rs",
     "crates/daemon/src/active_config.rs",
     "crates/daemon/src/clusters.rs",
     "crates/helpers/src/keep.rs",
