@@ -203,7 +203,12 @@ impl Case {
         assert!(self.check(cluster), "the command has not taken effect");
         let world = cluster.world.borrow();
         assert!(
-            world.group("alpha").unwrap().volumes.is_empty() || world.in_sync.len() == 2,
+            world
+                .group(world.holder.as_ref().unwrap())
+                .unwrap()
+                .volumes
+                .is_empty()
+                || world.in_sync.len() == 2,
             "a replica is not in sync"
         );
         let texts: BTreeSet<_> = world

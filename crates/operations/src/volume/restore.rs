@@ -46,12 +46,13 @@ impl Restore {
             },
         )?;
         let generation = volume.survey(cluster, me)?.replica.map(|it| it.generation);
-        let mut is_unfinished = configs
+        let configs_differ = configs
             .nodes
             .iter()
             .any(|(_, it)| !it.runs(&configs.newest));
+        let mut replicas_differ = false;
         for node in &volume.nodes.clone() {
-            is_unfinished |= volume
+            replicas_differ |= volume
                 .survey(cluster, node)?
                 .replica
                 .map(|it| it.generation)
@@ -66,7 +67,12 @@ impl Restore {
         let has_run =
             volume.primary().is_ok() || generation.is_some_and(|generation| generation != 0);
         if state.restoring.as_ref() == Some(&facts.id) && has_run {
-            if !is_unfinished || !state.is_primary() {
+            let can_finish = if replicas_differ {
+                state.is_primary()
+            } else {
+                configs_differ
+            };
+            if !can_finish {
                 fail!(
                     No,
                     "an interrupted run may already have restored {image}, and the service has run since",
@@ -80,6 +86,12 @@ impl Restore {
             plan.summary = format!(
                 "An interrupted run has restored {image} on {me}. Only the other nodes will change.\n"
             );
+            if !state.is_primary() {
+                // A standby that was already rebuilt has taken over.
+                plan.distribute(&text, &text);
+                volume.run(&mut plan, me, VolumeAction::EndRestore);
+                return Ok(plan);
+            }
         } else {
             if let Some(generation) = volume.generation(cluster) {
                 text = volume_config::abandon(
