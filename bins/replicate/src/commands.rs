@@ -126,11 +126,21 @@ pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
         "volume {volume} has no saved version {number} on this node",
         help = "`hotspare status` names the nodes that have one."
     );
+    ensure!(
+        path != Path::new("-") && path.symlink_metadata().is_err(),
+        No,
+        "cannot write to {}; name a file that does not exist yet",
+        path.display()
+    );
+
+    // Until the end, the image holds the primary's version, so it must not have its name yet.
+    let partial = &format!("{}.part", path.display());
+    let _ = fs::remove_file(partial);
     let image = File::options()
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(path)
+        .open(partial)
         .writing(path)?;
 
     let copy = || {
@@ -146,10 +156,11 @@ pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
         // The index now includes the blocks that changed during the copy.
         let is_exact = load_saved(volume)?.overlay(number, &image)?;
         image.set_len(status.bytes)?;
-        image.sync_all().map(|()| is_exact)
+        image.sync_all()?;
+        fs::rename(partial, path).map(|()| is_exact)
     };
     if !copy()
-        .inspect_err(|_| drop(fs::remove_file(path)))
+        .inspect_err(|_| drop(fs::remove_file(partial)))
         .writing(path)?
     {
         eprintln!("warning: the image includes some later writes; check it with fsck");

@@ -10,6 +10,8 @@ use hotspare_host::wait;
 use hotspare_local::{Client, ControlRequest};
 use hotspare_node::{active, control, edit};
 use hotspare_ui::progress::ProgressBar;
+use nix::sys::signal::Signal;
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -29,14 +31,15 @@ pub fn run(name: &str, to: &str) -> Result<Exit> {
         .and_then(|()| copy(local, to))
         .map_err(|failure| failure.prefix(format!("cannot back up volume {name}")))?;
 
-    let state = match wait::until(CATCH_UP_TIMEOUT, 500, || ensure_in_sync(local).is_ok()) {
-        true => "is in sync again",
-        false => "is not in sync yet; see `hotspare status`",
+    let me = &local.node;
+    eprintln!("hotspare: the backup is complete; waiting for {me} to catch up");
+    let has_caught_up = || {
+        control::group_status(&local.group.name).is_some_and(|it| it.holder.as_ref() == Some(me))
+            || ensure_in_sync(local).is_ok()
     };
-    eprintln!(
-        "hotspare: the backup is complete, and {} {state}",
-        local.node
-    );
+    if !wait::until(CATCH_UP_TIMEOUT, 500, has_caught_up) {
+        eprintln!("hotspare: {me} is not in sync yet; see `hotspare status`");
+    }
     Ok(Exit::Done)
 }
 
@@ -117,7 +120,7 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
     let report = ControlRequest::Reasons {
         group: group.clone(),
         reasons: vec![Reason::new(
-            Cause::Replica,
+            Cause::ResourceInUse,
             format!("a backup of volume {name} is running"),
         )],
     };
@@ -142,12 +145,21 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
             .context(Exit::IoErr, "the output is incomplete");
     }
     let zeros = vec![0; image::CHUNK];
-    image::create(local, to, |file, _| {
-        read_chunks(backing, |chunk, offset| match zeros.starts_with(chunk) {
-            true => Ok(()),
-            false => file.write_all_at(chunk, offset),
+    // An interruption becomes an error, so that the partial image is deleted.
+    let stop = Signal::SIGINT | Signal::SIGTERM;
+    let signals = stop
+        .thread_block()
+        .and_then(|()| SignalFd::with_flags(&stop, SfdFlags::SFD_NONBLOCK))
+        .context(Exit::OsErr, "cannot handle signals")?;
+    let result = image::create(local, to, |file, _| {
+        read_chunks(backing, |chunk, offset| match signals.read_signal()? {
+            Some(_) => Err(io::ErrorKind::Interrupted.into()),
+            None if zeros.starts_with(chunk) => Ok(()),
+            None => file.write_all_at(chunk, offset),
         })
-    })
+    });
+    let _ = stop.thread_unblock();
+    result
 }
 
 fn read_chunks(backing: &Backing, write: impl Fn(&[u8], u64) -> io::Result<()>) -> io::Result<()> {

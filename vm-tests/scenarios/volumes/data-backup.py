@@ -37,6 +37,12 @@ with subtest("a backup replaces only an earlier backup"):
     beta.succeed("hotspare volume restore data --dry-run --from /root/image", "test $(du -m /root/image | cut -f1) -lt 20")
     refuse(beta, f"({BACKUP} - > /dev/full)", "incomplete")
 
+with subtest("a stopped backup leaves no partial image"):
+    wait_until_ok()
+    started = "until [ -e /root/stopped.part ] || [ -e /root/stopped ]; do :; done"
+    beta.succeed(f"{BACKUP} /root/stopped & {started}; kill $!; wait", timeout=60)
+    beta.fail("test -e /root/stopped.part")
+
 with subtest("replication continues when a backup is killed"):
     wait_until_ok()
     start_stalled_backup()

@@ -16,6 +16,9 @@ def wait_for_report(node, text):
 
 
 def recover(node, name):
+    node.fail(f"{SAVED} --to -")
+    node.fail(f"prlimit --fsize=4096 --core=0 {SAVED} --to /var/tmp/image")  # SIGXFSZ kills it.
+    node.fail("test -e /var/tmp/image")
     t.assertNotIn("warning", node.succeed(f"{SAVED} --to /var/tmp/image 2>&1"))
     node.fail(f"{SAVED} --to /var/tmp/image")
     content = node.succeed(f"mkdir -p /mnt; mount -o loop /var/tmp/image /mnt; cat /mnt/{name}; umount /mnt")

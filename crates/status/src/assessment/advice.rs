@@ -193,7 +193,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
     let volumes = group
         .volumes
         .iter()
-        .filter(|it| node.has(Cause::Replica) && (config.forced.is_some() || it.abandon.is_some()));
+        .filter(|it| has_bad_replica(node) && (config.forced.is_some() || it.abandon.is_some()));
     let rebuild = volumes.map(|volume| {
         format!(
             "if the replica on {name} is missing or refused, erase and rebuild \
@@ -212,4 +212,9 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         .into_iter()
         .chain(rebuild)
         .collect()
+}
+
+/// Returns whether a replica is unusable or outdated, unless a backup is only holding it.
+pub fn has_bad_replica(node: &CandidateState) -> bool {
+    node.has(Cause::Replica) && !node.has(Cause::ResourceInUse)
 }

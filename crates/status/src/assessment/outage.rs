@@ -355,7 +355,7 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
         .partition(|node| state.copies.contains(&node.name));
     if !group.has_data()
         || state.copies.is_empty()
-        || in_sync.iter().any(|node| !node.has(Cause::Replica))
+        || in_sync.iter().any(|node| !advice::has_bad_replica(node))
     {
         return Vec::new();
     }

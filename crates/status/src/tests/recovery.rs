@@ -109,13 +109,13 @@ fn advice_follows_the_in_sync_set_of_a_majority() {
 }
 
 #[test]
-fn advice_for_a_fence_pair_includes_the_pause() {
+fn advice_for_a_fence_pair_needs_no_pause() {
     let mut snapshot = outage();
     assert!(!render_all(&snapshot).contains("pause the cluster"));
     let pair = cluster(include_str!("../../../../kdl-examples/two-nodes.kdl")).config;
     (snapshot.config.nodes, snapshot.config.voters) = (pair.nodes, pair.voters);
     let text = render_all(&snapshot);
-    assert!(text.contains("pause the cluster"), "{text}");
+    assert!(!text.contains("pause the cluster"), "{text}");
 }
 
 #[test]
@@ -168,4 +168,19 @@ fn a_replica_is_chosen_before_the_pause_of_an_override_ends() {
             );
         }
     }
+}
+
+#[test]
+fn a_replica_that_a_backup_holds_is_neither_forced_nor_erased() {
+    let mut s = outage();
+    s.config.forced = Some(QuorumOverride::next(None, &[], "an earlier restore"));
+    local_group(&mut s).copies = names(&["alpha", "beta"]);
+    reason(&mut s, 1, Cause::Replica, "its replica is not running");
+    assert!(render_all(&s).contains("replaced by a copy"));
+
+    let backup = Reason::new(Cause::ResourceInUse, "a backup of volume data is running");
+    report(&mut s, 1).reasons.as_mut().unwrap().push(backup);
+    let text = render_all(&s);
+    assert!(!text.contains("force --volume"), "{text}");
+    assert!(!text.contains("erase and rebuild"), "{text}");
 }
