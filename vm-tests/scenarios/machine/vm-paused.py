@@ -1,13 +1,13 @@
 # A guest that is paused with its clocks stopped serves again when it resumes: for at most 9/12 of a lease, and less if it hears its peers.
 # lab-machines: alpha
 # lab-kernel: release
-# lab-config: outage-budget "11s"; hold-down "1s"; moves-per-hour 0
+# lab-config: hold-down "1s"; moves-per-hour 0
 # lab-slow: yes
+import re
 import time
 
-from machine_leads import SLOW, machine_leads
+from machine_leads import SLOW
 
-LEASE = 10
 # Prints the guest's uptime when the group's last process has gone, without starting a program.
 WATCH = """exec 3<> <(:)
 while read -r _ populated < /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events && ((populated)); do read -t 0.05 -u 3; done
@@ -22,6 +22,9 @@ def uptime():
 
 def overlap(is_cut_off):
     """Pauses alpha until beta serves, and returns for how long alpha's processes ran after that."""
+    beta.succeed("! systemctl is-active cluster-lease || hotspare switchover --to alpha", timeout=SLOW)
+    alpha.wait_for_unit("cluster-up.service", timeout=SLOW)
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", SLOW)
     alpha.succeed("rm -f /run/ended; systemd-run -q -p Type=exec bash /root/watch")
     began = time.monotonic()
     before = uptime()
@@ -40,14 +43,14 @@ def overlap(is_cut_off):
     return seconds
 
 
-machine_leads(alpha, beta, witness, client)
-client.succeed("systemctl stop watcher")
+for node in (alpha, beta, witness):
+    node.start()
+status = beta.wait_until_succeeds("hotspare status -v", 2 * SLOW)
+LEASE = int(re.search(r"of (\d+) ms left", status)[1]) / 1000
 alpha.copy_text("/root/watch", WATCH)
 
 with subtest("cut off, it is killed at 9/12 of the lease and gone by 10/12"):
     t.assertTrue(LEASE * 4 / 12 < overlap(is_cut_off=True) < LEASE * 10 / 12)
 
 with subtest("connected, it stops by its next renewal"):
-    beta.succeed("hotspare switchover --to alpha", timeout=SLOW)
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", SLOW)
     t.assertLess(overlap(is_cut_off=False), LEASE * 5 / 12)
