@@ -276,6 +276,7 @@ fn interrupt_every_step(faults: &[Fault]) {
                         (Exit::No, "already have restored"),
                         (Exit::Usage, "there is no volume"),
                         (Exit::TempFail, "is not in sync yet"),
+                        (Exit::No, "beta is the primary"), // The second stage of replace-peer, after a failover.
                     ];
                     assert!(
                         expected
