@@ -7,7 +7,7 @@ use crate::select;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Finding, Problem};
 use hotspare_config::{FenceProofKind, Group};
-use hotspare_core::eligibility::{CandidateCondition, Cause};
+use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::joining::JoinStage;
 use hotspare_local::status::voter::VotingState;
 use hotspare_ui::format::span;
