@@ -194,8 +194,10 @@ impl Case {
                 "{name} was left stopped"
             );
         }
+        // `replace-peer` edits only the file of its own node, which need not serve after a reboot.
+        let is_local = self.command.starts_with("replace-peer");
         world
-            .group(&server)
+            .group(if is_local { self.node } else { &server })
             .is_some_and(|group| (self.is_result)(&group, &world.acknowledged))
     }
 
