@@ -8,6 +8,7 @@ complete -c hotspare-gate -l fs-type -d 'For `premount`: the type of its file sy
 complete -c hotspare-gate -l mount -d 'For `mounts`: a mount point and the device that it must show; may be repeated' -r
 complete -c hotspare-gate -l timer -d 'For `timers`: a timer unit of the group; may be repeated' -r
 complete -c hotspare-gate -l act -d 'The action to perform' -r -f -a "guard\t'Open the gate and enforce the lease (ExecStart=)'
+backstop\t'Kill the groups whose gates have missed their deadline (hotspare-backstop.service)'
 prove\t'Kill remaining processes and record that the group has stopped (ExecStopPost=)'
 refresh\t'Regenerate all units from the active configuration (hotspare-refresh.service)'
 strays\t'Stop a group\'s units on a standby, or move them into its slice on the primary (hotspare-strays.service)'

@@ -37,6 +37,9 @@ _hotspare__replicate() {
             hotspare__replicate,run)
                 cmd="hotspare__replicate__subcmd__run"
                 ;;
+            hotspare__replicate,saved)
+                cmd="hotspare__replicate__subcmd__saved"
+                ;;
             hotspare__replicate,serve)
                 cmd="hotspare__replicate__subcmd__serve"
                 ;;
@@ -70,6 +73,9 @@ _hotspare__replicate() {
             hotspare__replicate__subcmd__help,run)
                 cmd="hotspare__replicate__subcmd__help__subcmd__run"
                 ;;
+            hotspare__replicate__subcmd__help,saved)
+                cmd="hotspare__replicate__subcmd__help__subcmd__saved"
+                ;;
             hotspare__replicate__subcmd__help,serve)
                 cmd="hotspare__replicate__subcmd__help__subcmd__serve"
                 ;;
@@ -89,7 +95,7 @@ _hotspare__replicate() {
 
     case "${cmd}" in
         hotspare__replicate)
-            opts="-h --config --node --help create run serve end activate cleanup verify resize stall status help"
+            opts="-h --config --node --help create run serve end activate cleanup verify saved resize stall status help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -179,7 +185,7 @@ _hotspare__replicate() {
             return 0
             ;;
         hotspare__subcmd__replicate__subcmd__help)
-            opts="create run serve end activate cleanup verify resize stall status help"
+            opts="create run serve end activate cleanup verify saved resize stall status help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -290,6 +296,20 @@ _hotspare__replicate() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__replicate__subcmd__help__subcmd__saved)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__replicate__subcmd__help__subcmd__serve)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -367,6 +387,28 @@ _hotspare__replicate() {
                 return 0
             fi
             case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__replicate__subcmd__saved)
+            opts="-h --to --number --discard --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --to)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --number)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;

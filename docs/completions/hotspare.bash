@@ -34,6 +34,9 @@ _hotspare() {
             hotspare,control-bus)
                 cmd="hotspare__subcmd__control__subcmd__bus"
                 ;;
+            hotspare,dismiss)
+                cmd="hotspare__subcmd__dismiss"
+                ;;
             hotspare,dissolve)
                 cmd="hotspare__subcmd__dissolve"
                 ;;
@@ -96,6 +99,9 @@ _hotspare() {
                 ;;
             hotspare,push)
                 cmd="hotspare__subcmd__push"
+                ;;
+            hotspare,read-disk)
+                cmd="hotspare__subcmd__read__subcmd__disk"
                 ;;
             hotspare,reconcile)
                 cmd="hotspare__subcmd__reconcile"
@@ -199,6 +205,9 @@ _hotspare() {
             hotspare__subcmd__help,control-bus)
                 cmd="hotspare__subcmd__help__subcmd__control__subcmd__bus"
                 ;;
+            hotspare__subcmd__help,dismiss)
+                cmd="hotspare__subcmd__help__subcmd__dismiss"
+                ;;
             hotspare__subcmd__help,dissolve)
                 cmd="hotspare__subcmd__help__subcmd__dissolve"
                 ;;
@@ -261,6 +270,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,push)
                 cmd="hotspare__subcmd__help__subcmd__push"
+                ;;
+            hotspare__subcmd__help,read-disk)
+                cmd="hotspare__subcmd__help__subcmd__read__subcmd__disk"
                 ;;
             hotspare__subcmd__help,reconcile)
                 cmd="hotspare__subcmd__help__subcmd__reconcile"
@@ -328,6 +340,9 @@ _hotspare() {
             hotspare__subcmd__help__subcmd__volume,add)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__add"
                 ;;
+            hotspare__subcmd__help__subcmd__volume,backup)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__backup"
+                ;;
             hotspare__subcmd__help__subcmd__volume,grow)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__grow"
                 ;;
@@ -378,6 +393,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__volume,add)
                 cmd="hotspare__subcmd__volume__subcmd__add"
+                ;;
+            hotspare__subcmd__volume,backup)
+                cmd="hotspare__subcmd__volume__subcmd__backup"
                 ;;
             hotspare__subcmd__volume,grow)
                 cmd="hotspare__subcmd__volume__subcmd__grow"
@@ -437,7 +455,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill drift rehearse control-bus keep hostname reconcile explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep read-disk hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -678,6 +696,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__dismiss)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__dissolve)
             opts="-h --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -847,7 +879,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__force)
-            opts="-h --lost --takeover-from --yes --volume --replica --back --vote --reason --help"
+            opts="-h --lost --takeover-from --ignore-address --dry-run --yes --volume --replica --back --vote --reason --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -903,7 +935,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill drift rehearse control-bus keep hostname reconcile explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep read-disk hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1043,6 +1075,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__control__subcmd__bus)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__dismiss)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1392,6 +1438,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__read__subcmd__disk)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__reconcile)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1547,7 +1607,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume)
-            opts="add grow restore remove repair replace-disk"
+            opts="add grow backup restore remove repair replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1561,6 +1621,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume__subcmd__add)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__backup)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2006,6 +2080,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__read__subcmd__disk)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__reconcile)
             opts="-h --remove --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -2241,7 +2329,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume)
-            opts="-h --help add grow restore remove repair replace-disk"
+            opts="-h --help add grow backup restore remove repair replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2279,6 +2367,24 @@ _hotspare() {
                     ;;
                 --data)
                     COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__volume__subcmd__backup)
+            opts="-h --to --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --to)
+                    COMPREPLY=($(compgen -W "$(hotspare names nodes 2>/dev/null)" -- "${cur}"))
                     return 0
                     ;;
                 *)
