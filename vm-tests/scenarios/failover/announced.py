@@ -23,6 +23,8 @@ def announced(one, other):
     one.succeed("systemd-run -q hotspare switchover")
     other.wait_until_succeeds("systemctl show -P ActiveState cluster-lease.service | grep -x activating")
     other.wait_until_succeeds("(hotspare status -v || true) | grep 'about to take over'")
+    # Until the gate has attached to the lease client, the request stands and would start it again.
+    other.wait_until_fails("test -e /run/hotspare/orders/default.take/given")
 
 
 leads(alpha, beta)
