@@ -301,6 +301,13 @@ fn each_group_has_a_sender_that_knows_it() {
 }
 
 #[test]
+fn the_continuation_of_a_note_is_indented() {
+    let mut s = healthy();
+    s.details.pending = vec!["refused\nUndo it.".into()];
+    assert!(render(&s).contains("pending  refused\n         Undo it.\n"));
+}
+
+#[test]
 fn healthy_group_is_ok() {
     let mut snapshot = healthy();
     observe(&mut snapshot, "beta", [Some(false); 2]); // These refer to a former primary.

@@ -55,7 +55,10 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
     let notes = verdict.notes_where(|it| {
         it.cause != Problem::StateUnknown && (it.grade == Grade::Protected || answers.is_empty())
     });
-    text.extend(notes.into_iter().map(|note| note + "\n"));
+    for note in notes {
+        text += &note.replace('\n', "\n         ");
+        text.push('\n');
+    }
     if answers
         .iter()
         .any(|assessment| assessment.actions().len() > 1)
