@@ -357,6 +357,35 @@ fn a_pair_with_data_changes_its_failover_only_while_connected_and_paused() {
 }
 
 #[test]
+fn a_fence_pair_keeps_a_group_that_the_peer_holds() {
+    let pair = include_str!("../../../../kdl-examples/two-nodes.kdl");
+    for (text, holder, is_refused) in [
+        (pair, Some("beta"), true),
+        (pair, None, false),
+        (THREE, Some("beta"), false),
+    ] {
+        let before = read(&format!("{text}{GROUP}\n"));
+        let group = VoterGroup {
+            name: "db".into(),
+            state: VotingState::Voting(VoterRecord {
+                holder: holder.map(str::to_owned),
+                ..VoterRecord::default()
+            }),
+            reports: vec![],
+            served_ms: None,
+            reachability: None,
+        };
+        let voter = ClusterStatus {
+            groups: vec![group],
+            ..ClusterStatus::default()
+        };
+
+        let why = of_voter(&before, &read(text), Some(&voter)).concat();
+        assert_eq!(why.contains("would fence this node"), is_refused, "{why}");
+    }
+}
+
+#[test]
 fn the_registers_are_not_left_behind() {
     for (text, is_refused) in [(VOLUME, true), (THREE, false)] {
         let plain = parse(text).unwrap();
