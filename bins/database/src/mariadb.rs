@@ -758,10 +758,10 @@ impl Adapter for Mariadb {
     }
 
     fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
-        // A clone would start with the same filter.
+        // The monitor names the filter.
         if self.origin()? == Origin::Incomplete {
             let check = self.instance.check_options()?;
-            ensure!(!check.has_filter, No, "{}", check.problems.join(". "));
+            ensure!(!check.has_filter, No, "a clone would have the same filter");
         }
         self.find_link(cluster, primary).map(drop)
     }

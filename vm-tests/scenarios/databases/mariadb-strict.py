@@ -113,7 +113,8 @@ with subtest("a server does not start with an override on its command line"):
 with subtest("a standby that skips errors starts, but is out of sync until it is cloned without the option"):
     clones = logged(beta, "cloning from")
     beta.succeed(f"systemctl set-environment MYSQLD_OPTS=--slave-skip-errors=1062; systemctl restart {db.UNIT}")
-    await_status(alpha, "it cannot replicate from alpha: slave_skip_errors leaves writes out")
+    await_status(alpha, "it cannot replicate from alpha")
+    await_status(alpha, "slave_skip_errors leaves writes out")
     db.await_in_sync(alpha)
     beta.succeed(f"systemctl unset-environment MYSQLD_OPTS; systemctl restart {db.UNIT}")
     db.expect_protected(alpha)

@@ -43,7 +43,8 @@ for row, statement in enumerate(["/* app */ CALL shop.twice()", "CREATE TABLE sh
 
 with subtest("a standby with a filter leaves the in-sync set, and its clone waits until the filter is removed"):
     beta.succeed(f"echo 'binlog_ignore_db = shop' >> {OPTIONS}; systemctl restart {db.UNIT}")
-    await_status(alpha, "it cannot replicate from alpha: binlog_ignore_db")
+    await_status(alpha, "it cannot replicate from alpha: a clone would have the same filter")
+    await_status(alpha, "binlog_ignore_db leaves writes out")
     db.await_in_sync(alpha)
     t.assertEqual(logged(beta, "cloning from"), 1)
 

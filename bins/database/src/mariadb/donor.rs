@@ -83,11 +83,11 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
 
     // In strict mode, commits wait for this clone, and the lock on commits would wait for them. None can complete, so
     // it is enough to block schema changes.
-    admin
-        .query("SET lock_wait_timeout = 10; BACKUP STAGE START;")
-        .prefix("another backup must end first")?;
-    if let Err(failure) = admin.query("BACKUP STAGE BLOCK_DDL;") {
-        // Only a restart ends the wait of a schema change without acknowledging it.
+    if let Err(failure) =
+        admin.query("SET lock_wait_timeout = 10; BACKUP STAGE START; BACKUP STAGE BLOCK_DDL;")
+    {
+        // Neither a schema change nor another backup can finish while commits wait. Only a restart ends that wait
+        // without acknowledging them.
         let status = instance
             .connect()?
             .query("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_%';")?;
@@ -95,12 +95,12 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
             && status.text("Rpl_semi_sync_master_clients") == "0"
         {
             eprintln!(
-                "restarting {}, in which a schema change blocks the clone",
+                "restarting {}, in which a schema change or a backup blocks the clone",
                 instance.unit
             );
             instance.unit.restart()?;
         }
-        return Err(failure.prefix("a schema change is in progress"));
+        return Err(failure.prefix("a schema change or a backup is in progress"));
     }
 
     let position = committed_position(&mut admin)?;
