@@ -13,6 +13,9 @@ const PIN_MARGIN: Duration = Duration::from_secs(10);
 
 pub fn set_paused(on: bool) -> Result<Exit> {
     say!("{}", into_result(call(&ControlRequest::Pause { on })?)?);
+    if !on {
+        crate::storage_maintenance::forget_interrupted();
+    }
     Ok(Exit::Done)
 }
 

@@ -193,6 +193,15 @@ fn leave(group: &Group, owns_pause: bool) -> Result {
     })
 }
 
+/// Forgets the repairs of which a reboot or a switchover has left only the pause.
+pub(crate) fn forget_interrupted() {
+    for group in node::config().iter().flat_map(|config| &config.groups) {
+        if !flag(group).exists() {
+            let _ = std::fs::remove_file(repair_path(&group.name));
+        }
+    }
+}
+
 fn flag(group: &Group) -> PathBuf {
     gate_files::file(&group.name, "maintenance")
 }

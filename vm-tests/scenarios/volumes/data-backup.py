@@ -47,6 +47,7 @@ with subtest("replication continues when a backup is killed"):
     wait_until_ok()
     start_stalled_backup()
     alpha.wait_until_succeeds("(hotspare status || true) | grep 'a backup of volume data is running'", timeout=15)
+    t.assertNotIn("unusable", status(beta))
     beta.succeed("systemctl kill --signal=KILL backup")
     wait_until_ok()
 
@@ -92,3 +93,11 @@ with subtest("a repair leaves no flag after a switchover, and can be ended after
     run(beta, "hotspare volume repair --done data")
     wait_until_ok()
     site.assert_intact()
+
+with subtest("`resume` also ends a repair whose group has moved away"):
+    run(beta, "hotspare volume repair data")
+    run(beta, "hotspare switchover")
+    beta.wait_until_fails("test -e /run/hotspare-gate/default.maintenance", timeout=40)
+    run(beta, "hotspare resume")
+    t.assertNotIn("repair --done", status(beta))
+    wait_until_ok()

@@ -101,6 +101,12 @@ impl Eligibility {
         self.reported.insert(caller, reasons);
     }
 
+    /// Returns whether a backup holds a replica, which is then offline without being faulty.
+    fn is_backing_up(&self) -> bool {
+        let mut reasons = self.reported.values().flatten();
+        reasons.any(|reason| reason.cause == Cause::ResourceInUse)
+    }
+
     pub fn record_check(&mut self, caller: Caller, number: usize, failure: Option<String>) {
         self.checks.insert(number, (caller, failure));
     }
@@ -235,7 +241,9 @@ impl GroupDriver {
                     &format!("backing off for another {} s", left.as_secs() + 1),
                 );
             }
-            if let Some(text) = self.replica_problem(status, me) {
+            if let Some(text) = self.replica_problem(status, me)
+                && !self.eligibility.is_backing_up()
+            {
                 add(Cause::Replica, &text);
             }
         }
