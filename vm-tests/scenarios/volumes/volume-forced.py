@@ -5,15 +5,18 @@ from volumes import make_copies, wait_writes
 
 FILE = "/etc/hotspare/cluster.kdl"
 EQUAL = '[.copies[] | select(.joined and .counts)] | length == 1'
+OTHER_GROUP = 'group "other" { candidates "beta" "alpha"; outage-budget "4s"; unit "other.service"; }\n'
 
-for node in (alpha, beta, witness):
-    with (node.root / FILE.lstrip("/")).open("a") as file:
-        file.write('group "other" { candidates "beta" "alpha"; outage-budget "4s"; unit "other.service"; }\n')
-    (node.root / "etc/systemd/system/other.service").write_text("[Service]\nExecStart=sleep infinity\n")
 make_copies(alpha, beta)
 start_all()
 alpha.wait_for_unit("cluster-up.service")
 alpha.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e '{EQUAL}'", timeout=60)
+if "other.service" not in alpha.succeed(f"cat {FILE}"):  # NixOS declares it
+    for node in (witness, beta, alpha):
+        node.copy_text("/etc/systemd/system/other.service", "[Service]\nExecStart=/bin/sleep infinity\n")
+        node.copy_text(FILE, node.succeed(f"cat {FILE}") + OTHER_GROUP)
+        node.succeed("systemctl daemon-reload && hotspare apply")
+alpha.wait_until_succeeds("hotspare status", timeout=60)
 wait_writes(alpha)
 
 with subtest("where a copy that counts can lead there is nothing to force"):
