@@ -25,4 +25,3 @@ pub fn read(directory: &Path, group: &str, owner: &str) -> Option<StoredRegister
         .ok()
         .map(|(_, stored)| stored)
 }
-
