@@ -11,7 +11,7 @@
       "alpha"
     ];
     outageBudget = "4s";
-    units = [ "other.service" ];
+    services = [ "other" ];
   };
   defaults.systemd.services.other.script = "exec sleep infinity";
 }
