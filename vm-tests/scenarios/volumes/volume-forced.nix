@@ -11,7 +11,7 @@
       "alpha"
     ];
     outageBudget = "4s";
-    services = [ "other" ];
+    services = [ "other.service" ];
   };
   defaults.systemd.services.other.script = "exec sleep infinity";
 }
