@@ -3,13 +3,14 @@
 from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
 from machines.nixos_store import documented
 
-SERVICES = """{ config, pkgs, ... }: {
+SERVICES = """{ config, lib, pkgs, ... }: {
   boot.extraSystemdUnitPaths = [ "/etc/systemd-mutable/system" ];
   services.postgresql.enable = config.networking.hostName != "witness";
   systemd.targets.chat.wants = [ "network-online.target" ];
   systemd.services.chat = { wantedBy = [ "chat.target" "multi-user.target" ]; script = "exec sleep infinity"; };
   services.hotspare.groups.default = {
     services = [ "postgresql.service" "chat.target" ];
+    footprint = lib.mkForce "warn"; # PostgreSQL has no volume here.
     probes = [ { exec = [ "/bin/sh" "-c" "grep -q root /etc/passwd" ]; timeout = "10s"; } ];
   };
   environment.etc."hotspare/health.d/tools".source = pkgs.writeShellScript "tools" "type grep ip modinfo nft tc > /run/hotspare-health/tools 2>&1 || true";
