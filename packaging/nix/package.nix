@@ -20,6 +20,7 @@ rustPlatform.buildRustPackage {
       ../../crates
       ../../docs
       ../../kdl-examples
+      ../../nixos-module/daemons.nix
       ../../vm-tests/tools
       ../../tests
       ../../integrations
