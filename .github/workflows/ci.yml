@@ -72,7 +72,7 @@ jobs:
       - uses: cachix/install-nix-action@v31
         with:
           enable_kvm: true
-      - run: nix flake check --print-build-logs --no-write-lock-file
+      - run: nix flake check --print-build-logs --no-update-lock-file
 
   proof:
     runs-on: ubuntu-24.04
