@@ -66,6 +66,7 @@ fn write(socket: &str, file: &str) -> io::Result<()> {
     let (mut volume, _) = Volume::open(socket)?;
     let mut next = numbers(&mut volume)?.into_iter().max().unwrap_or(0) + 1;
     let noted = std::fs::File::create(file)?;
+    std::fs::File::open(std::path::Path::new(file).with_file_name("."))?.sync_all()?;
     // All before are there: they were just read, and the first flush covers them.
     let (mut done, mut under_way) = (next - 1, std::collections::BTreeSet::new());
     loop {
@@ -87,6 +88,8 @@ fn write(socket: &str, file: &str) -> io::Result<()> {
             volume.flush()?;
             done = next - 1;
             noted.write_all_at(format!("{done:020}\n").as_bytes(), 0)?;
+            // Otherwise the file could be empty after a power cut, and any replica would pass the check.
+            noted.sync_data()?;
             let touched = std::fs::metadata(PACE_FILE).and_then(|file| file.modified());
             if touched.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > FULL_SPEED)) {
                 std::thread::sleep(PAUSE);
