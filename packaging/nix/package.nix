@@ -1,12 +1,14 @@
-# The hotspare package. The `arbiter` output contains only what a witness needs.
+# The hotspare package. The `arbiter` output contains only what a witness needs, and `lab` has
+# the clients of the VM tests.
 {
   lib,
   rustPlatform,
-  # Whether to include the test tools for the scenarios in vm-tests/.
-  withLab ? false,
   # The commit that `--version` reports.
   commit ? "",
 }:
+let
+  labTools = map (name: "lab-${name}") [ "client" "history" "register" "volume" ];
+in
 rustPlatform.buildRustPackage {
   pname = "hotspare";
   version = (lib.importTOML ../../Cargo.toml).workspace.package.version;
@@ -34,22 +36,22 @@ rustPlatform.buildRustPackage {
     "--package"
     "hotspare"
     "--bins"
-  ]
-  ++ lib.optionals withLab [
     "--package"
     "hotspare-lab"
-    "--examples"
-  ];
+  ] ++ map (name: "--example=${name}") labTools;
 
   outputs = [
     "out"
     "arbiter"
     "man"
     "doc"
+    "lab"
   ];
   env.HOTSPARE_COMMIT = commit;
   # Generated units refer to programs in this directory.
   env.HOTSPARE_BINDIR = "${placeholder "out"}/bin";
+  # As in .cargo/config.toml, so that every build tries the same cases.
+  env.PROPTEST_RNG_SEED = "1";
 
   # These crates' tests need no D-Bus, root or network. The flake's VM tests cover the rest.
   cargoTestFlags =
@@ -70,7 +72,7 @@ rustPlatform.buildRustPackage {
   postInstall = ''
     mv $out/bin built
     FROM=built PREFIX=$out DESTDIR= sh packaging/install.sh
-    ${lib.optionalString withLab "for name in blocks client history register volume; do install -m 755 target/*/release/examples/lab-$name $out/bin; done"}
+    install -D -m 755 -t $lab/bin target/*/release/examples/{${lib.concatStringsSep "," labTools}}
     install -D -m 755 -t $arbiter/bin built/hotspare built/hotspare-arbiter built/hotspare-health
     install -D -m 644 -t $arbiter/lib/systemd/system units/system/hotspare-{arbiter,health,quorum-warning}.service units/system/hotspare.slice
     substituteInPlace $arbiter/lib/systemd/system/hotspare-{arbiter,health,quorum-warning}.service --replace-fail @BINDIR@ $arbiter/bin

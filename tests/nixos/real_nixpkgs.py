@@ -83,7 +83,7 @@ class RealChecks:
         self.systems(hosts)
 
     def examples(self) -> None:
-        self.systems({f"the example {file.stem}": f"host [ {file} ]" for file in sorted(EXAMPLES.rglob("*.nix")) if file.stem != "common"})
+        self.systems({f"the example {file.relative_to(EXAMPLES)}": f"host [ {file} ]" for file in sorted(EXAMPLES.rglob("*.nix")) if file.stem != "common"})
 
     def scripts(self) -> None:
         """Repeats the checks of nixos/lib/testing/driver.nix, with the same versions of the tools from PyPI."""

@@ -23,6 +23,7 @@ REPO = Path(__file__).resolve().parents[2]
 TESTS = REPO / "vm-tests"
 # Sources instead of binaries, so that a record is valid on another machine.
 PROGRAMS = ("Cargo.toml", "Cargo.lock", "bins", "crates", "units", "packaging", "integrations")
+TEST_BED = [REPO / name for name in ("flake.nix", "nixos-module", "tests/nixos", "vm-tests/default.nix", "vm-tests/nixos")]
 LABS = 2
 # These would select only a part of a test, or other programs.
 OVERRIDES = "CAPTURE CUTS FAULT FAULTS HOTSPARE_LAB KERNEL LABS MAKEFLAGS MINUTES NAME NIXOS PART PROFILE QUICK RUNS SEED SEEDS SERVERS SPEC STALL WITHOUT"
@@ -70,11 +71,11 @@ def with_inputs(paths: list[Path]) -> list[Path]:
 
 def scenarios(harness: str) -> list[Test]:
     runner = runpy.run_path(str(TESTS / "run"))
+    test_bed = digest_of(TEST_BED, harness)
     tests = []
     for name, path in runner["SCENARIOS"].items():
         text = path.read_text()
         inputs = [*with_inputs([path]), path.with_suffix(".nix")]
-        inputs += [REPO / "nixos-module", REPO / "tests/nixos", REPO / "flake.nix", TESTS / "nixos"] if path.parent.name == "nixos" else []
         obstacle = "needs packages that were built on Debian 12" if runner["needs_older_libc"](text) else ""
         if runner["header"](text, "lab-nixpkgs") and not os.environ.get("NIXPKGS"):
             obstacle = "needs NIXPKGS"
@@ -83,7 +84,10 @@ def scenarios(harness: str) -> list[Test]:
         # Building a release and a load test each take all processors.
         runs_alone = is_virtual or runner["by_name_alone"](text) or "MINUTES" in text
         command = ["make", "-s", "vm" if is_virtual else "lab", f"NAME={name}"]
-        tests.append(Test(name, command, digest_of(inputs, harness), runs_alone, obstacle=obstacle))
+        is_nixos = path.parent.name == "nixos"
+        tests.append(Test(name, command, digest_of(inputs, test_bed if is_nixos else harness), runs_alone, obstacle=obstacle))
+        if path in runner["FLAKE_TESTS"] and not is_nixos:
+            tests.append(Test(f"flake-{name}", [*command, "NIXOS=1"], digest_of(inputs, test_bed), runs_alone, obstacle=obstacle))
     return [test for test in tests if not test.name.startswith("bench-")]
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shutil
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from cluster import PROGRAMS, REPO, Cluster
+from cluster import LAB, PROGRAMS, REPO, Cluster
 from machine import MachineError
 from machines.nixos_driver import DriverMachine
 from machines.nixos_store import Store
@@ -65,6 +66,14 @@ class NixosCluster(Cluster):
         sh("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={self.machines['alpha'].tree}", str(self.debian))
         patterns = ("bin/hotspare*", "bin/vip-claim", "bin/lab-*", "lib/systemd/system-generators/hotspare-*")
         self.store = Store(self.work / "nixos", [path for pattern in patterns for path in self.debian.glob(f"usr/{pattern}")], self.debian)
+
+    def share_store(self) -> None:
+        """Reuses what other runs have built. Nix does not see the programs and the Debian tree as inputs, so they select the store."""
+        key = hashlib.sha256((self.machines["alpha"].tree + self.store.nix("--version")).encode()).hexdigest()[:12]
+        shared = LAB / f"installed-nix-{key}"  # expires like the layers of cluster.install
+        shared.mkdir(exist_ok=True)
+        os.utime(shared)
+        sh("mount", "--bind", "--mkdir", str(shared), str(self.store.host_path("/nix")))
 
     def script_globals(self) -> dict[str, Any]:
         """Returns the globals that a NixOS test script has once vm-tests/nixos/driver.py has run."""

@@ -7,6 +7,7 @@ import unittest
 from pathlib import Path
 
 import full_run
+from machines.nixos_store import flake_tests
 
 
 class Resuming(unittest.TestCase):
@@ -52,6 +53,12 @@ class Resuming(unittest.TestCase):
         self.assertFalse(runs_alone["power-cut"])
         for name in ("vm-nbd", "saturation", "matrix-nginx", "proof", "faults"):
             self.assertTrue(runs_alone[name], name)
+
+    def test_each_vm_test_of_the_flake_runs_once_on_the_test_bed(self):
+        on_test_bed = [test.command for test in full_run.scenarios("") if "NIXOS=1" in test.command or test.name.startswith("nixos-")]
+        self.assertLessEqual({"power-cut", "volume", "switch"}, set(flake_tests().values()))
+        for path in flake_tests():
+            self.assertEqual(sum(f"NAME={path.stem}" in command for command in on_test_bed), 1, path)
 
 
 if __name__ == "__main__":

@@ -25,6 +25,12 @@ let
   };
   addressIn = network: name: "${network}.${toString numbers.${name}}";
 
+  # Four virtual machines share the builder's processors, so they stall and boot at different speeds.
+  timing = {
+    outageBudget = lib.mkDefault "6s";
+    bootGrace = lib.mkDefault "60s";
+  };
+
   common =
     { config, pkgs, ... }:
     let
@@ -66,18 +72,13 @@ let
         };
       };
       environment.systemPackages = [
-        (pkgs.runCommand "hotspare-test-tools" { } ''
-          mkdir -p $out/bin
-          ln -s ${config.services.hotspare.package.override { withLab = true; }}/bin/${
-            if host == "client" then "*" else "lab-*"
-          } $out/bin
-        '')
+        config.services.hotspare.package.lab
         pkgs.curl
         pkgs.jq
         pkgs.nftables
         pkgs.strace
         pkgs.tcpdump
-      ];
+      ] ++ lib.optional (host == "client") config.services.hotspare.package;
     };
 
   node =
@@ -102,7 +103,7 @@ let
             (addressIn "198.51.100" name)
           ];
         }) keys;
-        groups.default = {
+        groups.default = timing // {
           candidates = [
             "alpha"
             "beta"
@@ -119,10 +120,8 @@ let
             }
           ];
         };
-        groups.jobs.candidates = [
-          "alpha"
-          "beta"
-        ];
+        groups.jobs = {
+ inherit (timing) outageBudget; candidates = [ "alpha" "beta" ]; };
       };
     };
 

@@ -36,9 +36,17 @@ def _wait_for_unit(self, unit, timeout=_TIMEOUT):
     self.fail(f"systemctl is-failed {shlex.quote(unit)}")
 
 
-def _set_links(self, networks, state):
+def _block(self, networks):
+    """Makes QEMU discard all frames. The driver's own `block` drops the carrier, which the guest would notice."""
     for network in networks:
-        self.send_monitor_command(f"set_link virtio-net-pci.{network} {state}")
+        self.send_monitor_command(f"chardev-add null,id=sink{network}")
+        self.send_monitor_command(f"object_add filter-redirector,id=cut{network},netdev=vlan{network},outdev=sink{network}")
+
+
+def _unblock(self, networks):
+    for network in networks:
+        self.send_monitor_command(f"object_del cut{network}")
+        self.send_monitor_command(f"chardev-remove sink{network}")
 
 
 def _set_frozen(self, frozen):
@@ -62,10 +70,10 @@ _Machine.wait_for_unit = _wait_for_unit
 _Machine.wait_until_succeeds = lambda self, command, timeout=_TIMEOUT: _poll(self, command, True, timeout)
 _Machine.wait_until_fails = lambda self, command, timeout=_TIMEOUT: _poll(self, command, False, timeout)
 _Machine.wait_for_file = lambda self, path, timeout=_TIMEOUT: _poll(self, f"test -e {shlex.quote(path)}", True, timeout)
-_Machine.block = lambda self: _set_links(self, (1, 2), "off")
-_Machine.unblock = lambda self: _set_links(self, (1, 2), "on")
-_Machine.block_network = lambda self, network: _set_links(self, (network,), "off")
-_Machine.unblock_network = lambda self, network: _set_links(self, (network,), "on")
+_Machine.block = lambda self: _block(self, (1, 2))
+_Machine.unblock = lambda self: _unblock(self, (1, 2))
+_Machine.block_network = lambda self, network: _block(self, (network,))
+_Machine.unblock_network = lambda self, network: _unblock(self, (network,))
 _Machine.freeze = lambda self: _set_frozen(self, True)
 _Machine.thaw = lambda self: _set_frozen(self, False)
 _Machine.reboot = _reboot

@@ -1,11 +1,13 @@
 # Adds the file-backed volume and the writer service that driver/volumes.py expects.
 { config, ... }:
 let
-  lab = config.services.hotspare.package.override { withLab = true; };
+  inherit (config.services.hotspare.package) lab;
   socket = "/run/hotspare-replicate/data.nbd";
 in
 {
   services.hotspare.groups.default = {
+    # Only a node with the data can become primary, so the order of the boots does not matter.
+    bootGrace = "10s";
     services = [ "writer.service" ];
     volumes.data = {
       backing = "/var/lib/data.img";

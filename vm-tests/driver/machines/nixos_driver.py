@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Callable
 
 from machine import MachineError, RequestedAssertionFailed, until
-from nspawn import Nspawn, sh
+from nspawn import Nspawn
 
 ENVIRONMENT = "[ ! -e /run/current-system ] || export PATH=/run/wrappers/bin:/run/current-system/sw/bin"
 TIMEOUT = 60  # the real default of 900 s would only delay a failure
@@ -47,11 +47,13 @@ class DriverMachine:
         self._backend.log(msg)
 
     def send_monitor_command(self, command: str) -> str:
-        """Supports QEMU's `set_link`, after which the guest sees no carrier."""
-        link = re.fullmatch(r"set_link virtio-net-pci\.(\d) (on|off)", command)
-        if not link:
+        """Supports the filter with which vm-tests/nixos/driver.py discards the frames of a network."""
+        if added := re.fullmatch(r"object_add filter-redirector,id=cut(\d),netdev=vlan\1,outdev=sink\1", command):
+            self._backend.block_network(int(added[1]))
+        elif removed := re.fullmatch(r"object_del cut(\d)", command):
+            self._backend.unblock_network(int(removed[1]))
+        elif not re.fullmatch(r"chardev-(add null,id=|remove )sink\d", command):
             raise MachineError(f"the monitor command {command!r} is not modelled")
-        sh("ip", "link", "set", f"v{link[1]}-{self.name}", "up" if link[2] == "on" else "down")
         return "(qemu) "
 
     def execute(self, command: str, check_return: bool = True, check_output: bool = True, timeout: int | None = 900) -> tuple[int, str]:

@@ -27,6 +27,13 @@ def documented(name: str) -> str:
     return found[1]
 
 
+def flake_tests() -> dict[Path, str]:
+    """Returns the names of the flake's VM tests by scenario. It needs no Nix, and `make nix` compares it with the flake."""
+    scenarios = sorted(REPO.glob("vm-tests/scenarios/*/[!.]*.py"))
+    tests = [path for path in scenarios if path.with_suffix(".nix").exists() or "# lab-nixos: yes" in path.read_text().splitlines()]
+    return {path: path.stem.removeprefix("nixos-") for path in tests}
+
+
 class Store:
     def __init__(self, work: Path, programs: list[Path], debian: Path) -> None:
         """`programs` replace the package's compilation, and the root file system `debian` provides all other packages."""
@@ -53,6 +60,8 @@ class Store:
             # A recent Nix that is unpacked instead of installed cannot run its hook for remote builds.
             settings["build-hook"] = ""
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "NIX_CONFIG": "".join(f"{key} = {value}\n" for key, value in settings.items())}
+        # With its default heap, the evaluator spends much of its time collecting garbage.
+        self.environment["GC_INITIAL_HEAP_SIZE"] = "1G"
 
     def use_real_lib(self, nixpkgs: Path) -> None:
         shutil.rmtree(self.nixpkgs / "lib")

@@ -1,13 +1,14 @@
 # Adds two groups, so that each node is preferred by one group.
 {
   defaults =
-    { lib, pkgs, ... }:
+    { config, lib, pkgs, ... }:
     {
       systemd.services = lib.genAttrs [ "db" "mail" ] (_: {
         serviceConfig.ExecStart = "${pkgs.coreutils}/bin/sleep infinity";
       });
       services.hotspare.groups = {
         db = {
+inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
           candidates = [
             "beta"
             "alpha"
@@ -21,6 +22,7 @@
           ];
         };
         mail = {
+inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
           candidates = [
             "witness"
             "beta"

@@ -3,7 +3,7 @@
   defaults =
     { config, lib, ... }:
     let
-      lab = config.services.hotspare.package.override { withLab = true; };
+      inherit (config.services.hotspare.package) lab;
     in
     {
       imports = [ ../../nixos/volume.nix ];

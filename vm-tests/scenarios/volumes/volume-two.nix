@@ -3,7 +3,7 @@
   defaults =
     { config, ... }:
     let
-      lab = config.services.hotspare.package.override { withLab = true; };
+      inherit (config.services.hotspare.package) lab;
       socket = "/run/hotspare-replicate/log.nbd";
     in
     {
