@@ -1,4 +1,4 @@
-# Adds two specialisations: a harmless change, and one that removes the primary from its group.
+# Adds specialisations: a harmless change, one that removes the primary, and one in which beta votes alone.
 { lib, ... }:
 let
   specialisations = {
@@ -10,6 +10,7 @@ let
       ];
       nginx.virtualHosts.default.locations."= /new".return = "204";
     };
+    specialisation.alone.configuration.services.hotspare.voters = [ "beta" ];
     specialisation.without-alpha.configuration.services.hotspare.groups.default.candidates =
       lib.mkForce
         [ "beta" ];
