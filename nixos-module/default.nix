@@ -15,6 +15,7 @@
     ./members.nix
     ./monitoring.nix
     ./ownership.nix
+    ./persistence.nix
     ./placement.nix
     ./removal.nix
     ./replicas.nix

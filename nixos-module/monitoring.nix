@@ -9,6 +9,7 @@ let
   cfg = config.services.hotspare;
   inherit (cfg) drill metrics notify;
   inherit (lib) mkIf;
+  inherit (import ./topology.nix { inherit config lib; }) localGroups;
 
   environment.ON = lib.concatStringsSep "," notify.events;
   notifiedServices = map (lib.removeSuffix ".service") notify.services;
@@ -90,7 +91,7 @@ in
     (mkIf cfg.enable {
       systemd.services.hotspare-footprint =
         let
-          isEnforced = lib.any (group: group.footprint == "enforce") (lib.attrValues cfg.groups);
+          isEnforced = lib.any (group: group.footprint == "enforce") (lib.attrValues localGroups);
           isWanted = cfg.footprint.enable || isEnforced;
         in
         {

@@ -98,12 +98,21 @@ rec {
       containers != { }
     else
       matches "(sops-install-secrets|agenix-install-secrets|prometheus-(node|smartctl|systemd|zfs)-exporter).*" name
+      # impermanence has such a unit for each file.
+      || lib.hasPrefix "persist-" name && inventory.related [ "wantedBy" ] name == [ "local-fs.target" ]
       || lib.hasPrefix "systemd-" name && !inventory.hasCommand name
       ||
         isDefinedIn (lib.concatStringsSep "|" baseModules) name
         && !isDefinedIn "security/agnos.*|services/(system/kerberos|hardware/(scanservjs|vdr)).*" name;
   # A dependency from these directories may be a VPN, a resolver or an agent that the standby needs too.
   mayServeHost = isDefinedIn "services/(networking|network-filesystems|security|monitoring|logging|cluster|admin)/.*";
+  # What modules call the part that runs on every host, beside their server.
+  agentRoles = "agent|client|fd|node|unix";
+  hasAgentName = matches ".*-(${agentRoles})d?[-.].*|slurmd[.]service";
+  # The settings that tell clients where a service is.
+  isPublicName = matches ".*(url|domain|origin|fqdn|issuer|realm|server_?name|virtualhost)|hostname";
+  # These name an agent, or only record where an archive or a message came from.
+  mayNameHost = matches ".*[.-](${agentRoles})[.].*|.*[.](archiveBaseName|mailFrom)";
   isDatabase = isDefinedIn "services/(databases|search|amqp)/.*";
   isContainer = name: writableVolumes ? ${name} || lib.hasPrefix "container@" name;
   isBackup = isDefinedIn "services/backup/.*";

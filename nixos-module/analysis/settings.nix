@@ -65,15 +65,16 @@ let
   ofTree =
     scope: key: tree:
     if !lib.isOption tree then
-      optionals (!inventory.isVisible (tree.enable or null) || isEnabled tree) (
-        concatAttrs (ofTree scope) tree
-      )
+      optionals (isActive tree) (concatAttrs (ofTree scope) tree)
     else
       optionals (inventory.isVisible tree && !matches ".*([pP]ackages?|pkgs)" key) (
         orNothing (ofOption scope key tree)
         ++ optionals (scope.defaults && key == "settings") (flatten true maxDepth key tree.value)
       );
-  isEnabled = tree: orNothing [ (tree.enable.value == false) ] != [ true ];
+  isActive =
+    tree:
+    !inventory.isVisible (tree.enable or null)
+    || orNothing [ (tree.enable.value == false) ] != [ true ];
 
   # Reads the scripts and the environment of a unit, and those of its directives that pass the test.
   ofUnitWhere =
@@ -98,6 +99,7 @@ let
     );
 in
 {
+  inherit isActive orNothing;
   # `scope.defaults` adds the defaults, and `scope.nixpkgs` what other modules have set, such as a virtual host.
   ofTrees = scope: concatMap (ofTree scope "");
   # Only what the user has set.

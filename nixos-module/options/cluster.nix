@@ -4,6 +4,8 @@ let
   inherit (lib) mkOption types;
   inherit (import ./types.nix lib)
     attrsOf
+    defaultsTo
+    defaultsToText
     duration
     example
     hostName
@@ -44,19 +46,25 @@ in
     };
     nodes = attrsOf (types.submodule (import ./node.nix lib)) "All nodes of the cluster, by host name.";
     quorumDisks = attrsOf (types.submodule quorumDisk) "Shared SCSI disks that can be the third voter of two nodes, by the name that {command}`hotspare-arbiter --format-disk` prints. A second disk is only needed to replace the first.";
-    voters = optional (types.listOf hostName) "Nodes and quorum disks that vote: an odd number, or two nodes that can fence each other or have manual {option}`failover`. By default, all of them vote.";
+    voters =
+      defaultsToText "all nodes and quorum disks" (types.listOf hostName)
+        "Nodes and quorum disks that vote: an odd number, or two nodes that can fence each other or have manual {option}`failover`.";
     failover =
-      optional
+      defaultsToText "automatic failover"
         (types.enum [
           "manual"
         ])
-        "Set to `manual` to run two voters without a witness, a quorum disk or fencing. The primary then keeps running alone, and only {command}`hotspare force --takeover-from` replaces it. By default, failover is automatic.";
+        "Set to `manual` to run two voters without a witness, a quorum disk or fencing. The primary then keeps running alone, and only {command}`hotspare force --takeover-from` replaces it.";
     voterChange = optional (types.submodule voterChange) "The current or latest change of `voters` in a running cluster. Keep it after the change is done.";
     heartbeat = {
-      interval = optional duration "Interval between heartbeats.";
-      late = optional duration "Time without a heartbeat after which a node is suspect.";
-      dead = optional duration "Time without a heartbeat after which a node is considered dead.";
-      bootGrace = optional duration "Time to wait for the first heartbeat of a node.";
+      interval = defaultsTo "500ms" duration "Interval between heartbeats.";
+      late =
+        defaultsTo "1500ms" duration
+          "Time without a heartbeat after which a node is suspect. The default scales with {option}`interval`.";
+      dead =
+        defaultsTo "5s" duration
+          "Time without a heartbeat after which a node is considered dead. The default scales with {option}`interval`.";
+      bootGrace = defaultsTo "10s" duration "Time to wait for the first heartbeat of a node.";
       disk = optional (types.strMatching "/[^[:space:]]+") "Shared disk of at least 1 MiB that serves as an additional heartbeat link. Initialise it once with {command}`hotspare-heartbeat format`.";
     };
     groups = attrsOf (types.submodule (import ./group.nix lib)) ''

@@ -4,6 +4,8 @@ let
   inherit (lib) types;
   inherit (import ./types.nix lib)
     attrsOf
+    defaultsTo
+    defaultsToText
     duration
     example
     hostName
@@ -17,13 +19,15 @@ let
   route.options = {
     to = example "default" (required types.str "Destination network in CIDR notation, or `default`.");
     via = optional types.str "Next hop. Without one, the destination is on the link.";
-    metric = optional types.ints.unsigned "Metric. By default, the route takes precedence over the node's own routes.";
+    metric =
+      defaultsToText "takes precedence over the node's own routes" types.ints.unsigned
+        "Metric of the route.";
   };
 
   attach.options = {
     command = required (types.nonEmptyListOf types.str) "Command that makes the network deliver `$HOTSPARE_ADDRESS` to this node. It must be idempotent.";
-    interval = optional duration "Interval at which the command is repeated after a success.";
-    timeout = optional duration "Timeout for one run of the command.";
+    interval = defaultsTo "5s" duration "Interval at which the command is repeated after a success.";
+    timeout = defaultsTo "30s" duration "Timeout for one run of the command.";
   };
 
   address.options = {
@@ -42,11 +46,17 @@ let
     http = optional types.str "URL to request. The check passes with a status from 200 to 399.";
     tcp = optional types.str "`ADDRESS:PORT` to connect to.";
     exec = optional (types.nonEmptyListOf types.str) "Command to run. The check passes with exit status 0.";
-    user = optional types.str "User that runs {option}`exec`.";
-    interval = optional duration "Interval between checks.";
-    timeout = optional duration "Timeout for one check.";
-    rise = optional types.ints.positive "Number of consecutive successes after which the target is up.";
-    fall = optional types.ints.positive "Number of consecutive failures after which the target is down.";
+    user =
+      defaultsToText "a dynamic user for a probe, and otherwise root" types.str
+        "User that runs {option}`exec`.";
+    interval = defaultsTo "2s" duration "Interval between checks.";
+    timeout = defaultsTo "1s" duration "Timeout for one check.";
+    rise =
+      defaultsTo 1 types.ints.positive
+        "Number of consecutive successes after which the target is up.";
+    fall =
+      defaultsTo 3 types.ints.positive
+        "Number of consecutive failures after which the target is down.";
   };
   probe.options = check;
   uplink.options = check // {
@@ -74,7 +84,7 @@ in
       attrsOf (types.listOf (types.strMatching "/.+")) "Further directories to keep on the volume, by entry of {option}`modules`. An empty list declares that a module has no state."
     );
     exclude = example [ "nginx" "/var/lib/redis-immich" ] (
-      listOf types.str "Modules, units and directories that each node keeps for itself. They are neither derived from {option}`modules` nor reported in warnings."
+      listOf types.str "Modules, units and directories that each node keeps for itself. They are neither derived from {option}`modules` nor reported in warnings. `option:NAME` accepts an option that contains the host name."
     );
     stateVolume =
       optional types.str "Volume that holds the state of {option}`modules`. It is mounted on {file}`/srv/hotspare/NAME` by default."
@@ -84,7 +94,7 @@ in
             lib.head (lib.attrNames config.volumes)
           else
             null;
-        defaultText = lib.literalExpression "the group's only volume";
+        defaultText = lib.literalMD "the group's only volume";
       };
     importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. Without it, a switch that would hide existing data is refused. Remove it after the import.";
     services = example [ "postgresql.service" ] (
@@ -94,11 +104,13 @@ in
     );
     standbyServices = listOf unitName "Units that run only on standby nodes.";
     addresses = listOf (types.submodule address) "Floating IP addresses. They are added after the services have started and removed before they stop.";
-    addressOrder = optional (types.enum [
+    addressOrder = defaultsTo "last" (types.enum [
       "last"
       "first"
     ]) "With `first`, the addresses are added before the services start and removed after they stop.";
-    hostName = optional hostName "Host name that the group's services see on every node.";
+    hostName =
+      defaultsToText "the node's own host name" hostName
+        "Host name that the group's services see on every node.";
     volumes =
       attrsOf
         (types.submodule [
@@ -115,45 +127,53 @@ in
     );
     checks = listOf (types.submodule uplink) "Checks that run on every candidate in any role. A node is eligible only while all of them pass.";
 
-    outageBudget = optional duration "Maximum failover time after a power cut, from `550ms` to `66s`, excluding the start-up time of the services. The lease timing is derived from it.";
-    failback = optional (types.enum [
+    outageBudget =
+      defaultsTo "2s" duration
+        "Maximum failover time after a power cut, from `550ms` to `66s`, excluding the start-up time of the services. The lease timing is derived from it.";
+    failback = defaultsTo "manual" (types.enum [
       "manual"
       "auto"
     ]) "Whether the group returns to a preferred node automatically when that node recovers.";
     health =
-      optional
+      defaultsTo "tell"
         (types.enum [
           "tell"
           "move"
         ])
         "Reaction to a critical host health check. `tell` only reports it; `move` also switches over to a healthy node.";
     onHang =
-      optional
+      defaultsTo "warn"
         (types.enum [
           "warn"
           "failover"
         ])
-        "Reaction to a server that no longer accepts clients. `warn`, the default, only reports it; `failover` treats it as a failure.";
+        "Reaction to a server that no longer accepts clients. `warn` only reports it; `failover` treats it as a failure, and is recommended.";
     footprint =
-      optional
+      defaultsTo "warn"
         (types.enum [
           "warn"
           "enforce"
         ])
-        "`enforce` runs the footprint monitor, and degrades the group for unreplicated data, a file that a standby lacks or a failed rehearsal. With `warn`, the default, the monitor is optional and only warns.";
-    bootGrace = optional duration "Time to wait for the preferred node during a cold start.";
-    holdDown = optional duration "Time for which a node backs off after it has released the group.";
-    movesPerHour = optional types.ints.unsigned "Number of automatic moves per node and hour after which a working primary keeps the group. 0 means unlimited.";
-    proof = optional (types.nonEmptyListOf (
+        "`enforce` runs the footprint monitor, and degrades the group for unreplicated data, a file that a standby lacks or a failed rehearsal. With `warn`, the monitor is optional and only warns. `enforce` is recommended.";
+    bootGrace = defaultsTo "10s" duration "Time to wait for the preferred node during a cold start.";
+    holdDown =
+      defaultsTo "10s" duration
+        "Time for which a node backs off after it has released the group.";
+    movesPerHour =
+      defaultsTo 10 types.ints.unsigned
+        "Number of automatic moves per node and hour after which a working primary keeps the group. 0 means unlimited.";
+    proof = defaultsTo [ "power-off" "reset" "human" ] (types.nonEmptyListOf (
       types.enum [
         "power-off"
         "reset"
         "human"
       ]
-    )) "Fencing results that allow a takeover before the lease expires. By default, all are accepted.";
+    )) "Fencing results that allow a takeover before the lease expires.";
 
     follows = optional types.str "Group to colocate this group with.";
     apart = optional (types.listOf types.str) "Groups to avoid sharing a node with while another candidate is free. An empty list means all other groups.";
-    priority = optional types.int "Placement priority when the nodes cannot hold all groups. Higher values win; the default is 0.";
+    priority =
+      defaultsTo 0 types.int
+        "Placement priority when the nodes cannot hold all groups. Higher values win.";
   };
 }

@@ -4,6 +4,7 @@ let
   inherit (lib) mkOption types;
   inherit (import ./types.nix lib)
     attrsOf
+    defaultsToText
     example
     flag
     listOf
@@ -26,12 +27,18 @@ in
     openFirewall = flag "Whether to open the ports for cluster traffic. This does not open the ports of the services in a group.";
     firewallInterfaces = listOf types.str "Interfaces on which to open the ports for cluster traffic. An empty list means all interfaces.";
     firewallVolumePorts = example [ 7403 ] (
-      optional (types.listOf types.port) "TCP ports to open for volume replication. They are derived from {option}`services.hotspare.groups`, so this is only needed with {option}`services.hotspare.configFile`."
+      defaultsToText "the ports of the volumes in `groups`" (types.listOf types.port)
+        "TCP ports to open for volume replication. This is only needed with {option}`services.hotspare.configFile`."
     );
     derived = mkOption {
       type = types.attrsOf types.anything;
       readOnly = true;
       description = "The `units`, `directories`, `uids` and `gids` that were derived from each group's {option}`modules`. They are also written to {file}`/etc/hotspare/derived.json`.";
+    };
+    persistence = mkOption {
+      type = types.attrsOf (types.listOf types.str);
+      readOnly = true;
+      description = "The `directories` and `files` that must survive a reboot, in the format of impermanence's `environment.persistence.<path>`.";
     };
     arbiter = {
       enable = lib.mkEnableOption "a standalone hotspare witness, which votes in one or more clusters and runs none of their services";

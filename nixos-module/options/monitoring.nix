@@ -4,6 +4,8 @@ let
   inherit (lib) mkOption types;
   inherit (import ./types.nix lib)
     attrsOf
+    defaultsTo
+    defaultsToText
     example
     flag
     listOf
@@ -33,7 +35,7 @@ in
     };
     metrics = {
       enable = lib.mkEnableOption "the Prometheus endpoint";
-      listenAddress = optional types.str "IP address to listen on. By default, the endpoint listens on all addresses.";
+      listenAddress = defaultsToText "all addresses" types.str "IP address to listen on.";
       port = mkOption {
         type = types.port;
         default = 7390;
@@ -47,7 +49,9 @@ in
     footprint.enable = lib.mkEnableOption "the monitor of configuration drift and unreplicated data. Enable it on every candidate";
     drill = {
       enable = lib.mkEnableOption "a scheduled switchover drill. Enable it on one node only";
-      startAt = optional types.str "Schedule in the format of {manpage}`systemd.time(7)`. The default is 10:00 on the first Tuesday of each month.";
+      startAt =
+        defaultsTo "Tue *-*-01..07 10:00" types.str
+          "Schedule in the format of {manpage}`systemd.time(7)`. The default is 10:00 on the first Tuesday of each month.";
     };
   };
 }

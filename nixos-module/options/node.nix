@@ -4,6 +4,8 @@ let
   inherit (lib) types;
   inherit (import ./types.nix lib)
     attrsOf
+    defaultsTo
+    defaultsToText
     duration
     example
     flag
@@ -16,8 +18,10 @@ let
     agent = optional types.str "Name or path of a ClusterLabs fence agent.";
     run = optional (types.nonEmptyListOf types.str) "Command that controls the node's power. hotspare appends `on`, `off` or `status`.";
     pill = flag "Whether to fence with a poison pill on {option}`services.hotspare.heartbeat.disk`. A node without power cannot acknowledge the pill, so add another level for that case.";
-    level = optional (types.ints.between 1 9) "Fencing level. All methods of a level must succeed; otherwise the next level is tried.";
-    timeout = optional duration "Timeout for one fence action.";
+    level =
+      defaultsTo 1 (types.ints.between 1 9)
+        "Fencing level. All methods of a level must succeed; otherwise the next level is tried.";
+    timeout = defaultsTo "30s" duration "Timeout for one fence action.";
     options = example { ip = "203.0.113.5"; } (
       attrsOf types.str "Parameters of the fence agent. They are world-readable, so use {option}`secrets` for passwords."
     );
@@ -36,8 +40,11 @@ in
     );
     fence = listOf (types.submodule fence) "Methods that the other nodes use to fence this node.";
     ssh = example "admin@192.0.2.2" (
-      optional types.str "SSH destination that cluster-wide commands use to reach the node. The default is its name."
+      defaultsToText "the node's name" types.str
+        "SSH destination that cluster-wide commands use to reach the node."
     );
-    room = optional types.ints.positive "Maximum number of groups for which this node is primary at a time. The default is unlimited.";
+    room =
+      defaultsToText "unlimited" types.ints.positive
+        "Maximum number of groups for which this node is primary at a time.";
   };
 }

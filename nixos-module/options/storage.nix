@@ -4,6 +4,8 @@ let
   inherit (lib) mkOption types;
   inherit (import ./types.nix lib)
     attrsOf
+    defaultsTo
+    defaultsToText
     duration
     example
     flag
@@ -33,7 +35,7 @@ let
   logicalVolume.options = mount.options // {
     logicalVolume = required types.str "Name of the logical volume.";
     size = example "1GiB" (
-      optional types.str "Initial size. Logical volumes without a size share the remaining space."
+      defaultsToText "an equal share of the remaining space" types.str "Initial size."
     );
   };
   lvm.options = {
@@ -61,7 +63,7 @@ in
         ])
         "Adapter that clones, promotes and repairs the service. Without one, the group's own services must do that.";
     first = optional hostName "Node that has the data when the group starts for the first time. The others clone it.";
-    mode = optional (types.enum [
+    mode = defaultsTo "available" (types.enum [
       "available"
       "strict"
     ]) "With `strict`, writes wait instead of completing on one node alone. It requires an adapter.";
@@ -76,25 +78,28 @@ in
     create = flag ''
       Whether to create the replica automatically if the backing device is blank. In a new cluster, the first
       candidate also creates the file system of {option}`mount`. A device with any known signature, such as a file system or a partition table, is never overwritten.'';
-    port = optional types.port ''
+    port = defaultsToText "the next unused port of the cluster" types.port ''
       TCP port for replication. Volumes without this option are numbered from {option}`services.hotspare.port` + 3
       in alphabetical order, so set it on every volume that you add to a running cluster.'';
     metadata = optional types.str "File that holds the metadata instead of the end of the backing device. The device must then have a serial number or a UUID.";
     frontend =
-      optional
+      defaultsToText "`nbd`, unless the volume needs ublk"
         (types.enum [
           "ublk"
           "nbd"
           "socket"
         ])
-        "Kernel driver that provides {file}`/dev/hotspare/NAME`. The default is `nbd`. On Linux 6.16 and later, it is `ublk` if the volume's physical and logical sector sizes differ or the NBD driver is unavailable. `socket` provides only an NBD export on a UNIX socket.";
+        "Kernel driver that provides {file}`/dev/hotspare/NAME`. On Linux 6.16 and later, the default is `ublk` if the volume's physical and logical sector sizes differ or the NBD driver is unavailable. `socket` provides only an NBD export on a UNIX socket.";
     asynchronous = {
       nodes = example [ "gamma" ] (
         listOf types.str "Candidates that replicate asynchronously and are never promoted automatically. The first candidate cannot be one of them."
       );
-      lag = optional duration "Maximum replication lag. A replica that exceeds it is disconnected and resynced later. The default is 30 s.";
+      lag =
+        defaultsTo "30s" duration
+          "Maximum replication lag. A replica that exceeds it is disconnected and resynced later.";
       lagBytes = example "64MiB" (
-        optional types.str "Maximum amount of data to buffer in memory for an asynchronous replica."
+        defaultsTo "64MiB" types.str
+          "Maximum amount of data to buffer in memory for an asynchronous replica."
       );
     };
     abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. Copy the `abandon` line here to make it permanent.";

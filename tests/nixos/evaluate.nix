@@ -37,6 +37,12 @@ in
       }
     ) (evaluate "alpha" [ file ]).config.services.hotspare.nodes;
 
+  configTextOf =
+    file:
+    (evaluate "alpha" [
+      ../../nixos-module/examples/workloads/common.nix
+      { services.hotspare = builtins.fromJSON (builtins.readFile file); }
+    ]).config.services.hotspare.configText;
   system = module: (withVolumeExample module).system.build.toplevel.drvPath;
   unitTests =
     import ./module.nix {
@@ -44,6 +50,7 @@ in
       configWith = withVolumeExample;
     }
     // import ./analysis.nix { inherit evaluate lib; }
+    // import ./per-host.nix { inherit evaluate lib; }
     // import ./placement.nix { inherit evaluate lib; };
   options = lib.filter (option: !(option.internal or false)) (
     lib.optionAttrSetToDocList (evaluate "alpha" [ ]).options.services.hotspare

@@ -32,6 +32,10 @@ rec {
     _type = "literalExpression";
     inherit text;
   };
+  literalMD = text: {
+    _type = "literalMD";
+    inherit text;
+  };
   optionAttrSetToDocList =
     node:
     if lib.isOption node then

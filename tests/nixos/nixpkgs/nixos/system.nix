@@ -103,7 +103,10 @@ in
     services.dbus.packages = packages;
     services.udev.packages = packages;
     specialisation = attrsOfModule { options.configuration = option types.deferredModule { }; };
-    system.activationScripts = attrsOfModule { options.text = option types.lines ""; };
+    system.activationScripts = attrsOfModule {
+      options.deps = strings;
+      options.text = option types.lines "";
+    };
     system.build = option (types.lazyAttrsOf types.raw) { };
     system.fsPackages = packages;
     system.preSwitchChecks = option (types.attrsOf types.str) { };
