@@ -57,7 +57,7 @@ with subtest("push refuses to change a generated configuration"):
     t.assertNotIn("/usr/share", refusal)
 
 with subtest("the cluster starts when only the documented state has survived"):
-    persistent = re.findall(r"^\| `/var/lib/([\w-]+)`", (REPO / "docs/nixos.md").read_text(), re.MULTILINE)
+    persistent = ["nixos", *re.findall(r'"/var/lib/([\w-]+)"', (REPO / "nixos-module/persistence.nix").read_text())]
     for node in nodes:
         node.succeed(f"cd /var/lib; ls | grep -Evx '{'|'.join(persistent)}' | xargs rm -rf; rm -f /etc/hotspare/last-good")
     for node in nodes:
