@@ -15,6 +15,7 @@
     ./members.nix
     ./monitoring.nix
     ./ownership.nix
+    ./per-host.nix
     ./persistence.nix
     ./placement.nix
     ./removal.nix

@@ -81,17 +81,17 @@ let
       )
     else if declared.visible or true != true then
       [ ]
-    else if values == [ ] && declared ? defaultText then
-      optional (matches ".*networking[.](hostName|fqdn).*" (builtins.toJSON declared.defaultText)) (
-        lib.showOption path
-      )
+    else if
+      matches ".*networking[.](hostName|fqdn).*" (builtins.toJSON (declared.defaultText or ""))
+    then
+      optional (values == [ ]) (lib.showOption path)
     else
       hostDefaultsIn path (declared.type or lib.types.unspecified) values;
   hostDefaultsIn =
     path: type: values:
     if type.name == "submodule" then
       hostDefaults path (type.getSubOptions path) values
-    else if type.getSubModules or null == null || values == [ ] || !lib.all builtins.isAttrs values then
+    else if type.getSubModules == null || values == [ ] || !lib.all builtins.isAttrs values then
       [ ]
     else if type.name == "nullOr" then
       hostDefaultsIn path type.nestedTypes.elemType values
@@ -154,8 +154,8 @@ let
         hostDefaults tree.loc tree (
           optionals (tree.highestPrio < 1500) (concatMap (it: unwrap it.value) tree.definitionsWithLocations)
         )
-        ++ optional (isSetToHost tree) (lib.showOption tree.loc)
-      );
+      )
+      ++ settings.orNothing (optional (isSetToHost tree) (lib.showOption tree.loc));
 
   nameWarning =
     name: group:

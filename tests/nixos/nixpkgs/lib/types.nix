@@ -16,6 +16,7 @@ let
       check = _: true;
       merge = mergeEqualOption;
       getSubOptions = _: { };
+      getSubModules = null;
     }
     // type;
   simple = name: check: mkOptionType { inherit name check; };
