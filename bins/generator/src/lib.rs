@@ -80,8 +80,19 @@ fn generate(args: &Args) -> Result<Exit> {
             files.extend(render_blocked(group, &members[&group.name]));
         }
     }
-    for Assignment { group, .. } in held.iter().chain(&others) {
-        files.extend(render_support(group, &members[&group.name], &unit_files));
+
+    let node = active.as_ref().map(|active| &active.config).zip(me);
+    let foreign = node.map_or(Vec::new(), |(config, me)| {
+        former::foreign_groups(config, me)
+    });
+    let covered = membership::covered(&unit_files, &groups, &foreign);
+    for (Assignment { group, .. }, covered) in held.iter().chain(&others).zip(&covered) {
+        files.extend(render_support(
+            group,
+            covered,
+            &members[&group.name],
+            &unit_files,
+        ));
     }
 
     // The held groups come last, so that a unit that moves to another group stays behind the gate that started it.
@@ -93,7 +104,6 @@ fn generate(args: &Args) -> Result<Exit> {
         files.extend(held.render(me.ok().map(|me| me.name.as_str()), &members));
     }
 
-    let node = active.as_ref().map(|active| &active.config).zip(me);
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
     files.extend(node::daemon_drop_ins(node, votes_elsewhere));
     if let Some((config, me)) = node {

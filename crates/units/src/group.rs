@@ -239,9 +239,14 @@ fn up(group: &UnitNames, start_order: String, members: &Members) -> UnitFile {
     )
 }
 
-/// Renders the helpers of the group's services, and the drop-in with which the gate names its resources to the lease
-/// client. `group` must not have a node's interface overrides applied.
-pub fn render_support(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files {
+/// Renders the helpers of the group's services, and the drop-in with which the gate names the resources of `covered`
+/// to the lease client. It must not have a node's interface overrides applied.
+pub fn render_support(
+    group: &Group,
+    covered: &Group,
+    members: &Members,
+    unit_files: &UnitFiles,
+) -> Files {
     let group = &UnitNames(group);
     let mut files = cleanup::render(group, members, unit_files);
     files.extend(hostname::render(group, members, unit_files));
@@ -254,7 +259,7 @@ pub fn render_support(group: &Group, members: &Members, unit_files: &UnitFiles) 
             .after(backstop),
     );
 
-    let ids: Vec<String> = group
+    let ids: Vec<String> = covered
         .resources()
         .iter()
         .map(|resource| format!("{:x}", resource.0))

@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use hotspare_host::paths::MEMBERS as DISCOVERED_FILE;
 /// Bounds each traversal, because templates can instantiate each other without end.
 const UNITS_MAX: usize = 4096;
+/// What a quorum disk can reserve for one group.
+const RESOURCES_MAX: usize = 48;
 const PULLS_IN: [&str; 4] = ["Requires", "Wants", "BindsTo", "Upholds"];
 /// The inverse dependencies by which a unit gets started with another.
 pub const PULLED_IN_BY: [&str; 4] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy"];
@@ -211,6 +213,26 @@ pub fn gated(groups: &[&Group]) -> MembersByGroup {
         }
     }
     all
+}
+
+/// Returns `groups` with the implicit members that their leases must cover as further units (G3).
+///
+/// A helper that two groups may share is left out, or they would exclude each other. Without the unit files of the
+/// `foreign` groups, that is any unit that they do not list.
+pub fn covered(graph: &impl UnitGraph, groups: &[&Group], foreign: &[&Group]) -> Vec<Group> {
+    let first = resolve(graph, groups);
+    let last = resolve(graph, &groups.iter().rev().copied().collect::<Vec<_>>());
+
+    let extend = |mut group: Group| {
+        let units = first[&group.name].keys().filter(|unit| {
+            foreign.iter().any(|it| it.units.contains(unit))
+                || (foreign.is_empty() && last[&group.name].contains_key(*unit))
+        });
+        let room = RESOURCES_MAX.saturating_sub(group.resources().len());
+        group.units.extend(units.take(room).cloned());
+        group
+    };
+    groups.iter().copied().cloned().map(extend).collect()
 }
 
 /// Returns the units that the configuration assigns to any role of these groups.

@@ -143,6 +143,17 @@ impl Machine {
     }
 }
 
+/// Returns the command of the NixOS module's switch check. The scenario `nixos-switch` runs it on a file in the store.
+fn switch_check() -> String {
+    let module = include_str!("../../../../nixos-module/daemons.nix");
+    let (_, check) = module.split_once("system.preSwitchChecks =").unwrap();
+    let (_, command) = check
+        .lines()
+        .find_map(|it| it.split_once("$PATH "))
+        .unwrap();
+    command.replace("${configFile}", FILE)
+}
+
 #[test]
 fn a_refused_change_is_refused_on_every_path() {
     let with = |path, text, case| Case {
@@ -208,10 +219,7 @@ fn a_refused_change_is_refused_on_every_path() {
 
         let mut outputs = vec![
             ("apply", machine.run("hotspare apply", 1)),
-            (
-                "NixOS",
-                machine.run(&format!("hotspare apply --dry-run --file {FILE}"), 1),
-            ),
+            ("NixOS", machine.run(&switch_check(), 1)),
             ("restart", machine.assert_loads(&machine.before)),
             ("next boot", machine.assert_loads(&machine.before)),
         ];

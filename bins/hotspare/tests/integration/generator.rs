@@ -25,7 +25,7 @@ fn generate(case: &Path, out: &Path, active: &Path) -> assert_cmd::assert::Asser
     command
         .arg("--active")
         .arg(active)
-        .env("SYSTEMD_UNIT_PATH", "/nonexistent")
+        .env("SYSTEMD_UNIT_PATH", case)
         .assert()
 }
 
@@ -271,6 +271,44 @@ fn the_gate_finds_the_text_that_each_group_was_generated_from() {
             hotspare_daemon::active_config::digest_of(text.as_bytes()),
             "{group}"
         );
+    }
+}
+
+#[test]
+fn a_lease_covers_the_implicit_members_that_no_other_group_may_share() {
+    for (other, expected) in [
+        (
+            r#"candidates "alpha"; unit "b.target""#,
+            &["own.service"][..],
+        ),
+        (r#"candidates "beta"; unit "b.target""#, &[]),
+        (
+            r#"candidates "beta"; unit "helper.service""#,
+            &["helper.service"],
+        ),
+    ] {
+        let case = tempfile::tempdir().unwrap();
+        let out = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(case.path().join(name), text).unwrap();
+        let head = include_str!("../../../../kdl-examples/three-node.kdl");
+        let own = r#"group "a" { candidates "alpha"; unit "a.target"; }"#;
+        write(
+            "cluster.kdl",
+            &format!("{head}\n{own}\ngroup \"b\" {{ {other}; }}"),
+        );
+        write("a.target", "[Unit]\nWants=own.service helper.service\n");
+        write("b.target", "[Unit]\nWants=helper.service\n");
+        generate(case.path(), out.path(), Path::new("/nonexistent")).success();
+
+        let drop_in = &units(out.path())["cluster-lease@a.service.d/50-resources.conf"];
+        for unit in ["own.service", "helper.service"] {
+            let id = hotspare_core::resources::ResourceId::from_name(unit).0;
+            assert_eq!(
+                drop_in.contains(&format!("{id:x}")),
+                expected.contains(&unit),
+                "{other}: {unit}"
+            );
+        }
     }
 }
 

@@ -10,8 +10,10 @@ use hotspare_core::resources::{ResourceId, ResourceSet, digest};
 use hotspare_core::{GroupId, NodeId, Timestamp, majority};
 use hotspare_daemon::clock;
 use hotspare_host::{files, paths};
+use hotspare_local::gate_files::GENERATED;
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::SystemTime;
 
 /// A group whose gate was open when this daemon started. It may have left the configuration.
@@ -45,6 +47,7 @@ impl RunningGroup {
                     .iter()
                     .filter(|it| it.from == name || it.to == name)
                     .cloned()
+                    .chain(lost_member(&name, saved, active))
                     .collect(),
                 name,
             })
@@ -58,6 +61,23 @@ impl RunningGroup {
     }
 }
 
+/// Finds an implicit member of the running group `from` that another group lists now.
+fn lost_member(from: &str, saved: &Config, active: &Config) -> Option<MovedResource> {
+    let covered = gate_resources(from);
+    let is_moved = |unit: &&String| {
+        covered.contains(&ResourceId::from_name(unit))
+            && !saved.groups.iter().any(|it| it.units.contains(unit))
+    };
+    let mut others = active.groups.iter().filter(|it| it.name != from);
+    others.find_map(|to| {
+        Some(MovedResource {
+            name: to.units.iter().find(is_moved)?.clone(),
+            from: from.into(),
+            to: to.name.clone(),
+        })
+    })
+}
+
 fn start_time(group: &str) -> Option<SystemTime> {
     std::fs::metadata(file(group, "kdl"))
         .and_then(|metadata| metadata.modified())
@@ -67,8 +87,13 @@ fn start_time(group: &str) -> Option<SystemTime> {
 /// Returns the resources of the units that started the gate, which systemd may have generated from another file than
 /// this daemon has loaded. The gate of an earlier release names none.
 fn gate_resources(group: &str) -> ResourceSet {
-    files::read_or_empty(file(group, "resources"))
-        .split(',')
+    read_resources(file(group, "resources"))
+}
+
+/// Reads a list of resources, which may be the value of a drop-in's variable.
+fn read_resources(path: impl AsRef<Path>) -> ResourceSet {
+    files::read_or_empty(path)
+        .split([',', '=', '\n'])
         .filter_map(|id| u64::from_str_radix(id, 16).ok())
         .map(ResourceId)
         .collect()
@@ -78,7 +103,9 @@ fn gate_resources(group: &str) -> ResourceSet {
 pub struct Coverage {
     group: GroupId,
     configured: ResourceSet,
-    /// The resources of the current gate, if they differ.
+    /// The drop-in with the resources of the next gate.
+    drop_in: String,
+    /// The resources of the current or next gate, if they differ.
     in_use: Option<ResourceSet>,
     /// Requests that were sent earlier did not cover all of them.
     since: Timestamp,
@@ -101,8 +128,10 @@ impl Coverage {
         });
         let overlaps =
             |it: &&RunningGroup| it.name != group.name && !it.resources.is_disjoint(&configured);
+        let gate = group.unit_name("cluster-lease", "service");
         Self {
             group: group.id,
+            drop_in: format!("{GENERATED}/{gate}.d/50-resources.conf"),
             predecessors: running.iter().filter(overlaps).cloned().collect(),
             in_use: in_use.filter(|in_use| *in_use != configured),
             configured,
@@ -145,7 +174,7 @@ impl Coverage {
         !self.predecessors.is_empty()
     }
 
-    /// Notes the requests among `actions`, and returns to the configured resources once no gate runs or waits.
+    /// Notes the requests among `actions`. Without a gate, it covers the next one, which then waits for no renewal.
     pub fn update(&mut self, actions: &[GroupAction], phase: PhaseName, has_gate: bool) {
         for action in actions {
             if let GroupAction::ToVoter {
@@ -161,8 +190,8 @@ impl Coverage {
         }
 
         // A handover keeps the old set, because the voters may refuse the new one.
-        if self.in_use.is_some() && !has_gate && phase != PhaseName::HandingOver {
-            self.set_in_use(self.configured.clone());
+        if !has_gate && phase != PhaseName::HandingOver {
+            self.set_in_use(&self.configured | &read_resources(&self.drop_in));
         }
     }
 
@@ -241,7 +270,7 @@ impl GroupDriver {
             .find(|name| ResourceId::from_name(name) == *resource);
         let name = name.unwrap_or_else(|| "one of its loaded units or addresses".into());
         let text = format!(
-            "{name} is still in use by another group (apply the same configuration on all nodes)"
+            "{name} is still in use by another group (apply the same configuration on all nodes, or switch that group over)"
         );
         Some(Reason::new(Cause::ResourceInUse, text))
     }
