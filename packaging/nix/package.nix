@@ -7,7 +7,12 @@
   commit ? "",
 }:
 let
-  labTools = map (name: "lab-${name}") [ "client" "history" "register" "volume" ];
+  labTools = map (name: "lab-${name}") [
+    "client"
+    "history"
+    "register"
+    "volume"
+  ];
 in
 rustPlatform.buildRustPackage {
   pname = "hotspare";
@@ -38,7 +43,8 @@ rustPlatform.buildRustPackage {
     "--bins"
     "--package"
     "hotspare-lab"
-  ] ++ map (name: "--example=${name}") labTools;
+  ]
+  ++ map (name: "--example=${name}") labTools;
 
   outputs = [
     "out"

@@ -78,7 +78,8 @@ let
         pkgs.nftables
         pkgs.strace
         pkgs.tcpdump
-      ] ++ lib.optional (host == "client") config.services.hotspare.package;
+      ]
+      ++ lib.optional (host == "client") config.services.hotspare.package;
     };
 
   node =
@@ -121,7 +122,12 @@ let
           ];
         };
         groups.jobs = {
- inherit (timing) outageBudget; candidates = [ "alpha" "beta" ]; };
+          inherit (timing) outageBudget;
+          candidates = [
+            "alpha"
+            "beta"
+          ];
+        };
       };
     };
 

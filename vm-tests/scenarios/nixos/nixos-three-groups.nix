@@ -1,14 +1,19 @@
 # Adds two groups, so that each node is preferred by one group.
 {
   defaults =
-    { config, lib, pkgs, ... }:
+    {
+      config,
+      lib,
+      pkgs,
+      ...
+    }:
     {
       systemd.services = lib.genAttrs [ "db" "mail" ] (_: {
         serviceConfig.ExecStart = "${pkgs.coreutils}/bin/sleep infinity";
       });
       services.hotspare.groups = {
         db = {
-inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
+          inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
           candidates = [
             "beta"
             "alpha"
@@ -22,7 +27,7 @@ inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
           ];
         };
         mail = {
-inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
+          inherit (config.services.hotspare.groups.default) bootGrace outageBudget;
           candidates = [
             "witness"
             "beta"

@@ -94,6 +94,8 @@ with subtest("reloaded with a broken file: the held group keeps its units"):
 with subtest("the standby boots with a wrong file and another host name: it says so, and takes over below"):
     beta.succeed("cp /etc/hotspare/cluster.kdl /root/good.kdl; head -c 300000 /dev/urandom > /etc/hotspare/cluster.kdl; (echo btea > /etc/hostname) || true")
     beta.reboot()
+    if beta.execute("test -e /run/current-system")[0] == 0:  # NixOS restores the file at boot, so only the daemons can start with it
+        beta.succeed(f"head -c 300000 /dev/urandom > /etc/hotspare/cluster.kdl; systemctl daemon-reload; systemctl restart {DAEMONS} hotspare-keep.service")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
     nothing_moved()

@@ -56,8 +56,8 @@ for package in $(printf '%s\n' $systemdPackages | sort -u); do link_all $units "
 for package in $systemdPackages; do link_all etc/systemd/system-generators "$package"/lib/systemd/system-generators/*; done
 for package in $dbusPackages; do link_all etc/dbus-1/system.d "$package"/share/dbus-1/system.d/*; done
 for package in $udevPackages; do link_all etc/udev/rules.d "$package"/lib/udev/rules.d/*; done
-for package in $systemPackages; do
-    for program in "$package"/bin/*; do link "$program" "sw/bin/${program##*/}"; done
+for package in $systemPackages $docOutputs; do
+    for file in "$package"/{bin,share/dbus-1/interfaces,share/doc}/*; do link "$file" "sw/${file#"$package"/}"; done
 done
 (cd etc && printf 'symlink %s\n' systemd/system systemd/system-generators dbus-1/system.d/* udev/rules.d/*) > etc-entries
 

@@ -36,6 +36,7 @@ let
       {
         inherit (config.environment) systemPackages;
         inherit (config.system.build) createUsers;
+        docOutputs = builtins.catAttrs "doc" config.environment.systemPackages;
         systemd = config.systemd.package;
         systemdPackages = config.systemd.packages;
         dbusPackages = config.services.dbus.packages;
