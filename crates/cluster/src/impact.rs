@@ -1,11 +1,12 @@
 //! Predicts the effect of a configuration on a running node, before `hotspare apply` or a NixOS switch.
 
+use crate::lines::{Line, group_blocks};
 use hotspare_config::{Config, Group, PATH};
-use hotspare_daemon::admission::{self, Facts, Origin};
+use hotspare_daemon::admission::{self, Facts, Origin, generated};
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_host::prelude::*;
 use hotspare_node::active::{last_applied, running_config, voter_status_of};
-use hotspare_node::control;
+use hotspare_node::{active, control, edit};
 use std::path::Path;
 
 /// Returns whether `file` belongs to a NixOS generation, which is checked before the switch to it.
@@ -26,6 +27,7 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
 
     let facts = Facts {
         origin,
+        is_generated: generated::is_generated(file),
         lease: control::status(control::call).map(|status| *status),
         voter: voter_status_of(&before.cluster),
         ..Facts::stored(Path::new(PATH), before, after)
@@ -56,6 +58,14 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
 pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
     let config = hotspare_config::load(file)?;
     hotspare_checks::locations::ensure_safe(&config)?;
+    if is_generation(file)
+        && let Some(options) = lacks_only_overrides(file, &config)
+    {
+        // Without an approval, the loaders keep the active configuration.
+        say!("pending: {options}");
+        return Ok(Exit::Done);
+    }
+
     let effects = check(file, origin).with_exit(Exit::No)?;
     if let Some(why) = permissions::unreadable(file).filter(|_| permissions::is_installed(file)) {
         fail!(No, "{why}");
@@ -67,6 +77,29 @@ pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
     }
     say!("{}", effects.join("\n"));
     Ok(Exit::Done)
+}
+
+/// Returns the missing options if they are all that distinguishes `file` from the active configuration.
+fn lacks_only_overrides(file: &Path, after: &Config) -> Option<String> {
+    let before = &last_applied()?;
+    let options =
+        generated::missing_options(before, Some(after), &Facts::stored(file, before, after))?;
+
+    let old = without_overrides(&active::text()).ok()?;
+    let new = without_overrides(&hotspare_config::read_as_standard_kdl(file).ok()?).ok()?;
+    (old.settings == new.settings && old.groups == new.groups).then_some(options)
+}
+
+fn without_overrides(text: &str) -> Result<Config> {
+    edit::parse(&edit::edited(text, |document| {
+        document.nodes_mut().retain(|line| !line.is("forced"));
+        for block in group_blocks(document)
+            .flatten()
+            .flat_map(|it| it.children_mut())
+        {
+            block.nodes_mut().retain(|line| !line.is("abandon"));
+        }
+    })?)
 }
 
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.

@@ -1,5 +1,6 @@
 //! Selects the active configuration: the file itself or, if it is unusable or refused, its last good copy.
 
+use crate::admission::generated::is_generated;
 use crate::admission::{self, Facts};
 use crate::journal::{self, Priority};
 use crate::message_id;
@@ -106,6 +107,12 @@ pub fn approve(config: &Config) -> hotspare_host::Result {
 pub fn load_admitted(file: &Path) -> hotspare_host::Result<Config> {
     let found = find(file, hotspare_config::load)?;
     if let Some(why) = found.refused {
+        ensure!(
+            !is_generated(file),
+            Config,
+            "{} is not active: {why}",
+            file.display()
+        );
         let file = file.display();
         let copy = found.file.display();
         fail!(
@@ -115,6 +122,14 @@ pub fn load_admitted(file: &Path) -> hotspare_host::Result<Config> {
         );
     }
     Ok(found.config)
+}
+
+/// Like [`load_admitted`], but passes over a generated file, which an operator cannot restore.
+pub fn load_current(file: &Path) -> hotspare_host::Result<Config> {
+    if is_generated(file) {
+        return Ok(find(file, hotspare_config::load)?.config);
+    }
+    load_admitted(file)
 }
 
 /// Loads the active configuration for a daemon, and logs a fallback.

@@ -5,6 +5,7 @@
 
 pub mod data;
 mod facts;
+pub mod generated;
 pub mod leases;
 mod legacy;
 pub mod local_data;
@@ -44,6 +45,10 @@ pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
     if before.cluster != after.cluster {
         lines.extend(leases::renamed_cluster(change));
         return lines;
+    }
+
+    if let Some(cause) = generated::refusal(change) {
+        return vec![cause];
     }
 
     lines.extend(data::moved(change));

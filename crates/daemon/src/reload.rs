@@ -11,7 +11,7 @@ use std::path::Path;
 ///
 /// Fails if the file is invalid, is refused or does not name this node.
 pub fn keeps_key(file: &Path, node: Option<&str>) -> Result<bool> {
-    let config = active_config::load_admitted(file)?;
+    let config = active_config::load_current(file)?;
     Ok(identity::load_key(&config, identity::this_node(&config, node)?).is_ok())
 }
 

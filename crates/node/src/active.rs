@@ -1,6 +1,7 @@
 //! The configuration that the daemons are running with, and the changes that are still pending.
 
 use hotspare_config::{Config, PATH};
+use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::{active_config, permissions};
 use hotspare_host::paths::GATES;
 use hotspare_local::NodeStatus;
@@ -125,6 +126,19 @@ pub fn load_file() -> Result<Config, String> {
     active_config::load_admitted(Path::new(PATH)).map_err(String::from)
 }
 
+/// Lists the options that the running NixOS generation lacks, after `hotspare force` has replaced its file.
+pub(crate) fn missing_options(config: &Config) -> Option<String> {
+    let file = std::fs::canonicalize("/etc/static/hotspare/cluster.kdl").ok()?;
+    let is_hidden =
+        hotspare_host::mounts::read().is_ok_and(|all| all.iter().any(|it| it.target == file));
+    let system = hotspare_config::load(&file).ok().filter(|_| !is_hidden);
+    generated::missing_options(
+        config,
+        system.as_ref(),
+        &Facts::stored(&file, config, config),
+    )
+}
+
 /// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
 #[must_use]
 pub fn pending(
@@ -136,7 +150,7 @@ pub fn pending(
         Ok(config) => config,
         Err(why) => return vec![why],
     };
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(missing_options(&config));
     if !is_applied(&config, &status.config) {
         lines.push(format!(
             "{PATH} has changed; run `hotspare apply` to activate it"

@@ -1,9 +1,8 @@
 //! Edits the configuration file, preserving its comments and formatting.
 
 use crate::file::{override_read_only, replace};
-use crate::manual;
 use hotspare_config::{Config, Link, PATH, limits, quoted};
-use hotspare_daemon::say;
+use hotspare_daemon::{active_config, say};
 use hotspare_host::prelude::*;
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
@@ -27,10 +26,11 @@ pub fn require_root() -> Result {
     Ok(())
 }
 
-/// Applies `edit` to the configuration file.
+/// Applies `edit` to the active configuration, and writes the result to the file.
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result {
+    let file = active_config::find(Path::new(PATH), hotspare_config::load)?.file;
     write(&edited(
-        &hotspare_config::read_as_standard_kdl(Path::new(PATH))?,
+        &hotspare_config::read_as_standard_kdl(&file)?,
         edit,
     )?)
 }
@@ -64,16 +64,13 @@ pub fn write(text: &str) -> Result {
         }
         result => result,
     };
-    let generated = written.writing(PATH)?;
-    if let Some(generated) = generated {
-        say!(
-            "{PATH} now overrides {} until the next boot or nixos-rebuild switch.",
-            generated.display()
-        );
-        say!(
-            "Make the same change in this node's NixOS configuration before then (see {}).",
-            manual::page("nixos.md")
-        );
+    written.writing(PATH)?;
+
+    if let Some(options) = parse(text)
+        .ok()
+        .and_then(|it| crate::active::missing_options(&it))
+    {
+        say!("pending: {options}");
     }
     Ok(())
 }

@@ -55,7 +55,7 @@ pub fn run(args: &Force) -> Result<Exit> {
 /// Loads the file. An override is applied unchecked, so it must not carry a refused edit along.
 fn load() -> Result<Config> {
     edit::require_root()?;
-    hotspare_daemon::active_config::load_admitted(PATH.as_ref())
+    hotspare_daemon::active_config::load_current(PATH.as_ref())
 }
 
 fn validate_reason(reason: &str, question: &str) -> Result {

@@ -26,6 +26,8 @@ pub enum Origin {
 #[derive(Default)]
 pub struct Facts {
     pub origin: Origin,
+    /// NixOS has generated the new file.
+    pub is_generated: bool,
     /// The node's name, or empty if neither configuration names this machine.
     pub me: String,
     pub lease: Option<NodeStatus>,
@@ -55,6 +57,7 @@ impl Facts {
             me: node.map(|it| it.name.clone()).unwrap_or_default(),
             lacks_registers: matches!(directory.try_exists(), Ok(false)),
             register_directory: directory,
+            is_generated: super::generated::is_generated(file),
             ..Facts::default()
         };
         let owner = registers::owner(&facts.me, &before.cluster);

@@ -19,8 +19,7 @@ pub(super) fn withdrawn_override(change: &Change) -> Vec<String> {
     if after.era() < before.era() {
         lines.push(format!(
             "cannot lower the `count` of `forced` below {}: the voters would ignore the next \
-             `hotspare force`\nKeep the `forced` block of the active configuration (on NixOS, \
-             as the option `forced`).",
+             `hotspare force`\nKeep the `forced` block of the active configuration.",
             before.era()
         ));
     }
@@ -37,8 +36,8 @@ pub(super) fn withdrawn_override(change: &Change) -> Vec<String> {
     {
         lines.push(format!(
             "cannot withdraw the vote of {name} without a new override: the voters would \
-             stop voting\nKeep the `forced` block of the active configuration (on NixOS, as \
-             the option `forced`). If {name} is lost, see `hotspare force --help`."
+             stop voting\nKeep the `forced` block of the active configuration. \
+             If {name} is lost, see `hotspare force --help`."
         ));
     }
 
