@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 /// A connected volume daemon and the last update sent to it.
 struct VolumeClient {
     client: Client,
+    is_blank: bool,
     last_sent: Option<ControlReply>,
     catching_up: Option<ResyncSummary>,
 }
@@ -37,7 +38,13 @@ impl VolumeClients {
 
     /// Records the replica state of `volume` and subscribes its daemon to the in-sync set. Returns `None` for an
     /// unknown volume.
-    pub fn attach(&mut self, volume: &str, client: &Client, data: ReplicaState) -> Option<Input> {
+    pub fn attach(
+        &mut self,
+        volume: &str,
+        client: &Client,
+        data: ReplicaState,
+        is_blank: bool,
+    ) -> Option<Input> {
         let known = if self.is_current(client.id, volume) {
             self.requests.update_state(volume, data)
         } else {
@@ -48,6 +55,7 @@ impl VolumeClients {
                 volume.to_owned(),
                 VolumeClient {
                     client: client.clone(),
+                    is_blank,
                     last_sent: None,
                     catching_up: None,
                 },
@@ -151,6 +159,11 @@ impl VolumeClients {
                 daemon.last_sent = Some(update);
             }
         }
+    }
+
+    /// Returns whether any local replica is not known to be blank.
+    pub fn may_have_data(&self, group: &Group) -> bool {
+        self.connected.values().filter(|it| it.is_blank).count() < group.volumes.len()
     }
 
     /// Returns the name of the first connected volume.

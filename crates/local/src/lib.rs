@@ -209,6 +209,9 @@ pub enum ControlRequest {
         volume: String,
         born: bool,
         fit: bool,
+        /// It has never held data. Releases up to 0.4.0 reject this, and so also count it as unusable.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        blank: bool,
     },
     /// Requests a new in-sync set (`hotspare_volume::InSyncRequests`) on the [`ControlRequest::Volume`] connection.
     /// `set_request` is an increasing sequence number.

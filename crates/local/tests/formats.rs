@@ -119,6 +119,7 @@ fn request_format() {
                 group: group(),
                 volume: volume(),
                 born: true,
+                blank: false,
                 fit: false,
             },
         ),

@@ -39,7 +39,8 @@ pub struct CandidateReport {
     pub timers: BTreeMap<u64, u64>,
     /// `None` from older releases.
     pub evidence: Option<Evidence>,
-    /// The sender's replica unit has had an in-sync set (U10). Older releases do not report it.
+    /// The sender's replica unit has had an in-sync set (U10), or its volumes may have data. Releases without
+    /// `settings` do not report the latter.
     pub has_managed_data: bool,
 }
 

@@ -558,7 +558,8 @@ impl GroupDriver {
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
             stopping: self.is_handing_over().then(|| self.strays.stopping()),
             timers: self.timers.report(now),
-            has_managed_data: self.replica_unit.has_managed_data(),
+            has_managed_data: self.replica_unit.has_managed_data()
+                || self.replicas.may_have_data(&self.config),
             uids: self.eligibility.accounts.in_use.clone(),
             reasons: self.reasons(&status, me),
         };

@@ -25,6 +25,7 @@ pub fn follow(
         volume,
         born: false,
         fit: false,
+        blank: false,
     };
     loop {
         let Ok(mut client) = Client::leased() else {

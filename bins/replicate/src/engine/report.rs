@@ -34,6 +34,7 @@ impl Engine {
             volume: self.name.clone(),
             born,
             fit,
+            blank: self.volume.is_blank(),
         };
         if self.replica_state.as_ref() != Some(&report) {
             self.replica_state = Some(report.clone());

@@ -226,6 +226,7 @@ mod tests {
             reasons: None,
             evidence: None,
             serving: None,
+            blank: false,
         };
         let group = GroupStatus {
             summary: String::new(),

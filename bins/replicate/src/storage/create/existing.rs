@@ -5,7 +5,7 @@ use hotspare_backing::external::ExternalMetadata;
 use hotspare_config::{Group, Node, Volume};
 use hotspare_local::status::voter;
 pub use hotspare_local::status::voter::VoterRecord;
-use hotspare_local::{Client, ControlReply, ControlRequest};
+use hotspare_local::{Client, ControlReply, ControlRequest, GroupStatus};
 use hotspare_volume::layout::{self, METADATA_BLOCK, MetadataError, PEERS_MAX};
 use hotspare_volume::{Range, Superblock};
 use std::io;
@@ -99,16 +99,20 @@ pub fn query_record(cluster: &str, group: &Group) -> VoterRecord {
         .unwrap_or_default()
 }
 
-fn query_lease_client(group: &Group) -> Option<VoterRecord> {
+pub fn query_group(group: &Group) -> Option<GroupStatus> {
     let mut client = Client::leased().ok()?;
     client.set_timeout(Some(TIMEOUT)).ok()?;
     let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else {
         return None;
     };
-    let seen = status
+    status
         .groups
         .into_iter()
-        .find(|seen| seen.name == group.name)?;
+        .find(|seen| seen.name == group.name)
+}
+
+fn query_lease_client(group: &Group) -> Option<VoterRecord> {
+    let seen = query_group(group)?;
     Some(VoterRecord {
         copies: seen.copies,
         epoch: seen.epoch,
