@@ -22,9 +22,12 @@ let
     volume:
     let
       backing = volume.backings.${host} or volume.backing;
-      isFirst = host == lib.head cfg.groups.${volume.group}.candidates;
+      inherit (cfg.groups.${volume.group}) candidates importFrom;
+      # Two nodes that disagree about importFrom wait for each other.
+      isFirst = host == (if importFrom == null then lib.head candidates else importFrom);
       arguments = [
         volume.name
+        "--wait"
         "--if-blank"
       ]
       ++ lib.optional isFirst "--first"
@@ -35,18 +38,20 @@ let
     lib.nameValuePair "hotspare-create-${volume.name}" {
       description = "Create the replica of volume ${volume.name} on a blank device";
       wantedBy = [ "multi-user.target" ];
-      # The command asks the voters whether the volume already holds data.
+      # The command asks the voters and the other candidates whether the volume already holds data.
       wants = [ "network-online.target" ];
       after = [
         "network-online.target"
         "hotspare-leased.service"
       ];
+      restartTriggers = candidates;
       unitConfig.RequiresMountsFor = [
         backing
       ]
       ++ lib.optional (volume.metadata != null) volume.metadata;
       serviceConfig = {
-        Type = "oneshot";
+        Type = "notify";
+        TimeoutStartSec = "infinity";
         RemainAfterExit = true;
         ExecStartPre = lib.optional (lib.hasPrefix "/dev/" backing) "udevadm wait --timeout=90 ${lib.escapeShellArg backing}";
         ExecStart = "${lib.getExe' cfg.package "hotspare-replicate"} create ${toString arguments}";

@@ -195,6 +195,12 @@ in
     "beta"
     "alpha"
   ]);
+  "the node with the data to import creates the volume" = contains "--wait --if-blank\n" (
+    unit "hotspare-create-data.service" (withGroup {
+      importFrom = "beta";
+      volumes.data.create = true;
+    })
+  );
   "durations can have fractions" = contains "outage-budget \"1.5s\"" (
     kdl (withGroup {
       outageBudget = "1.5s";

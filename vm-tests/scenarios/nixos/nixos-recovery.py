@@ -1,4 +1,4 @@
-# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` works on a read-only /etc.
+# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` outlasts boots and switches.
 # lab-slow: yes
 import re
 
@@ -15,7 +15,9 @@ OWN_FILE = """{ config, pkgs, ... }: {
   };
 }"""
 ADDED_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/persist/cache.img"; frontend = "socket"; port = %s; }; }'
-FORCED = '{ services.hotspare.forced = { count = 1; reason = "a fire destroyed both machines"; lost = [ "beta" "witness" ]; }; }'
+LOST = 'services.hotspare.forced = { count = 1; reason = "a fire destroyed both machines"; lost = [ "beta" "witness" ]; };'
+BACK = LOST.replace("};", 'back = [ "witness" ]; };')
+UNRELATED = '{ environment.etc.unrelated.text = "new"; }'
 nodes = (witness, alpha, beta)
 keys = testbed.generate_keys(KEY)
 
@@ -24,7 +26,12 @@ def build(*modules):
     return testbed.store.build_documented_flake(keys, [LONG_LEASE, OWN_FILE, *modules])
 
 
-systems, moved_port, own_port, forced = build(), build(ADDED_VOLUME % "null"), build(ADDED_VOLUME % 7410), build(FORCED)
+def missing_options():
+    return re.findall(r"services\.hotspare\..*", alpha.execute("hotspare status 2>/dev/null")[1])
+
+
+systems, moved_port, own_port, unrelated = build(), build(ADDED_VOLUME % "null"), build(ADDED_VOLUME % 7410), build(UNRELATED)
+forced = build(f"{{ {BACK} }}")
 testbed.install(systems)
 
 with subtest("a switch succeeds before the volume has been created"):
@@ -73,8 +80,28 @@ with subtest("force restores service on a read-only /etc"):
     alpha.wait_until_fails("(hotspare status -v || true) | grep '(quorum)'")
     alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason 'a fire destroyed both machines'")
     alpha.wait_for_unit("cluster-primary.target")
+    t.assertEqual(missing_options(), [LOST])
 
-with subtest("the option `forced` makes that permanent"):
-    alpha.succeed("umount --lazy /etc", switch_command(forced["alpha"]))
+with subtest("the override survives a boot"):
+    alpha.succeed("umount --lazy /etc")
     alpha.reboot()
     alpha.wait_for_unit("cluster-primary.target")
+    t.assertEqual(missing_options(), [LOST])
+
+with subtest("the next step builds on it, and survives an unrelated switch"):
+    gate = alpha.get_unit_property("cluster-lease.service", "InvocationID")
+    t.assertIn(BACK, alpha.succeed("hotspare force --back witness"))
+    t.assertEqual(missing_options(), [BACK])
+    alpha.succeed(switch_command(unrelated["alpha"]), "test -e /etc/unrelated", "systemctl reload hotspare-leased")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
+    t.assertEqual(missing_options(), [BACK])
+
+with subtest("neither apply nor a switch with other cluster settings undoes it"):
+    t.assertIn(BACK, alpha.fail("hotspare apply"))
+    t.assertIn(BACK, alpha.fail(switch_command(own_port["alpha"])))
+
+with subtest("the printed option ends the emergency without a restart of the group"):
+    alpha.succeed(switch_command(forced["alpha"]))
+    alpha.wait_until_succeeds("cmp /etc/hotspare/cluster.kdl /etc/hotspare/last-good")
+    t.assertEqual(missing_options(), [])
+    t.assertEqual(alpha.get_unit_property("cluster-lease.service", "InvocationID"), gate)

@@ -254,7 +254,7 @@ impl GroupDriver {
             (true, _) => "its replica is not in sync (it lacks the latest writes)".into(),
             (false, _) if data.copies.is_none() => format!(
                 "its replica is empty or offline, and the volume never had a primary (hotspare volume status {0}; \
-                 unless the data is in a local directory: hotspare volume create {0} --first --again on one node)",
+                 unless the data is in a local directory: hotspare volume create {0} --first --again where the data is)",
                 self.replicas.promotion_blocker().unwrap_or_default()
             ),
             (false, _) => format!(

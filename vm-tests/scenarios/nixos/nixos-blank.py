@@ -1,0 +1,55 @@
+# On NixOS, a blank disk becomes a new volume only when every other candidate has reported that it has no data.
+# lab-slow: yes
+from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
+
+DISK = "/var/lib/data.img"
+SIZE = 16 << 20
+VOLUME = '{ services.hotspare.groups.default.volumes.data = { backing = "/var/lib/data.img"; frontend = "socket"; create = true; }; }'
+nodes = (witness, alpha, beta)
+
+systems = testbed.store.build_documented_flake(testbed.generate_keys(), [LONG_LEASE, VOLUME])
+testbed.install(systems)
+for name in ("alpha", "beta"):
+    disk = testbed.machines[name].root / DISK.lstrip("/")
+    disk.parent.mkdir(parents=True, exist_ok=True)
+    disk.write_bytes(bytes(SIZE))
+
+
+def assert_alpha_waits():
+    alpha.wait_until_succeeds("systemctl show -P StatusText hotspare-create-data | grep 'waiting for beta'")
+    alpha.succeed(f"sleep 3; cmp -n {SIZE} {DISK} /dev/zero")
+    alpha.log(alpha.fail("hotspare status"))
+
+
+with subtest("the first candidate waits for the second, but its boot and its switch do not"):
+    witness.start()
+    alpha.start()
+    alpha.wait_for_unit("multi-user.target")
+    alpha.succeed(switch_command(systems["alpha"]))
+    assert_alpha_waits()
+
+with subtest("a first deployment needs no command"):
+    beta.start()
+    wait_until_healthy(alpha)
+
+with subtest("a reinstalled first candidate creates nothing, although the voters have lost the in-sync set"):
+    for node in nodes:
+        node.succeed("systemctl stop hotspare-arbiter; rm -r /var/lib/hotspare-arbiter/*")
+    alpha.wait_for_unit("cluster-standby.target")
+    alpha.succeed(f"systemctl stop hotspare-replicate@data; rm -r {DISK} /var/lib/hotspare-replicate/*; truncate -s {SIZE} {DISK}")
+    for node in nodes:
+        node.crash()
+    for node in nodes:
+        node.start()
+    beta.wait_until_succeeds("hotspare-replicate status data --json | grep -E '\"whole\": ?true'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
+    assert_alpha_waits()
+
+with subtest("a stopped replica does not count as blank"):
+    beta.succeed("systemctl stop hotspare-replicate@data")
+    assert_alpha_waits()
+
+with subtest("it resyncs once an operator has chosen the other replica"):
+    beta.succeed("hotspare volume create data --first --again; systemctl start hotspare-replicate@data")
+    wait_until_healthy(beta)
+    alpha.succeed("journalctl -u hotspare-create-data | grep 'ignoring --first'")
