@@ -302,6 +302,34 @@ pkgs: {
       wiki.process.argv = [ "/bin/wiki" ];
     };
   };
+  per-host = {
+    modules = [
+      "matrix-synapse"
+      "munin-cron"
+      "nginx"
+    ];
+    state = [
+      "matrix-synapse"
+      "munin"
+      "/var/www/munin"
+    ];
+    messages = [
+      "stopped on a standby: munin-node.service."
+      "between nodes: services.matrix-synapse.settings.server_name, services.nginx.virtualHosts."
+    ];
+    config.services = {
+      matrix-synapse = {
+        enable = true;
+        settings.database.name = "sqlite3";
+      };
+      munin-cron.enable = true;
+      munin-node.enable = true;
+      nginx = {
+        enable = true;
+        virtualHosts."alpha.example.org" = { };
+      };
+    };
+  };
   openldap = {
     modules = [ "openldap" ];
     state = [ "openldap" ];
