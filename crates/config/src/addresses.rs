@@ -1,7 +1,7 @@
 //! Parsing and validation of IP addresses and interface names.
 
 use crate::fields::report;
-use crate::problem::{Problem, suggest};
+use crate::problem::Problem;
 use crate::schema::{RawAddress, RawGroup, RawNode};
 use crate::{Address, Node};
 use ipnetwork::IpNetwork;
@@ -222,23 +222,11 @@ fn parse_address_line(
 pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
     let mut all: Vec<Address> = Vec::new();
     let mut places: HashMap<IpAddr, usize> = HashMap::new();
-    let candidates: Vec<&str> = group
-        .candidates
-        .iter()
-        .map(|candidate| candidate.value.as_str())
-        .collect();
+    let candidates = group.candidate_names();
 
     for raw in &group.addresses {
-        if let Some(on) = raw
-            .on
-            .as_ref()
-            .filter(|on| !candidates.contains(&on.value.as_str()))
-        {
-            let message = format!(
-                "\"{}\" is not a candidate of group \"{}\"",
-                on.value, group.name.value
-            );
-            report(problems, on.span, message, suggest(&on.value, &candidates));
+        if let Some(on) = &raw.on {
+            group.check_candidate(on, problems);
         }
         let Some((net, interface)) = parse_address_line(raw, problems) else {
             continue;

@@ -1,6 +1,6 @@
 //! Validation of shared disks, the heartbeat disk and mounts.
 
-use crate::fields::{Spanned, report};
+use crate::fields::{Spanned, reject_in_lock, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawConfig, RawGroup, RawMount};
 use crate::{Group, SharedDisk};
@@ -76,13 +76,7 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
                 );
             }
             if group.is_lock() {
-                let help = "add a unit or an address; without either, the group is only a lock for scripts";
-                report(
-                    problems,
-                    span,
-                    format!("lock group \"{}\" cannot have a shared disk", group.name),
-                    help,
-                );
+                reject_in_lock(problems, span, &group.name, "a shared disk");
             }
             taken.push(path);
 

@@ -1,15 +1,16 @@
 //! Validation and defaults for `fence` and `proof`.
 
-use crate::fields::{Spanned, report};
+use crate::fields::{Spanned, command_line, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawFence, RawNode};
 use crate::{Config, Fence, FenceKind, FenceProofKind, Group, Node};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
-const LEVELS: std::ops::RangeInclusive<i128> = 1..=9;
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
+const LEVELS: RangeInclusive<i128> = 1..=9;
 const KINDS: [&str; 3] = ["agent", "run", "pill"];
 /// Fence agent options that hold secrets.
 const SECRETS: [&str; 6] = [
@@ -128,23 +129,14 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
         .timeout
         .as_ref()
         .map_or(TIMEOUT, |timeout| timeout.value);
-    if let Some(given) = raw
-        .timeout
-        .as_ref()
-        .filter(|_| !(TIMEOUTS.0..=TIMEOUTS.1).contains(&timeout))
-    {
-        report(
-            problems,
-            given.span,
-            "`timeout` is out of range",
-            "use \"1s\" to \"10min\"",
-        );
+    if let Some(given) = &raw.timeout {
+        given.check_range("timeout", TIMEOUTS, "use \"1s\" to \"10min\"", problems);
     }
 
     let level = raw.level.as_ref().map_or(1, |level| level.value);
-    if let Some(given) = raw.level.as_ref().filter(|_| !LEVELS.contains(&level)) {
+    if let Some(given) = &raw.level {
         let help = "use 1 to 9; the next level is tried unless all methods of a level succeed";
-        report(problems, given.span, "`level` is out of range", help);
+        given.check_range("level", LEVELS, help, problems);
     }
 
     let (mut options, mut secrets) = (BTreeMap::new(), BTreeMap::new());
@@ -314,32 +306,11 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
             }
             Some(FenceKind::Agent(program.value.clone()))
         }
-        "run" => {
-            if !program.value.starts_with('/') {
-                let help = "for example: \"/usr/local/sbin/power\"";
-                report(
-                    problems,
-                    program.span,
-                    format!("program \"{}\" is not an absolute path", program.value),
-                    help,
-                );
-            }
-            let arguments = &raw.arguments[1..];
-            if let Some(word) = arguments
-                .iter()
-                .find(|word| word.value.contains(char::is_control))
-            {
-                report(
-                    problems,
-                    word.span,
-                    "the argument contains a control character",
-                    "move the command into a script",
-                );
-            }
-            Some(FenceKind::Run(
-                arguments.iter().map(|word| word.value.clone()).collect(),
-            ))
-        }
+        "run" => Some(FenceKind::Run(command_line(
+            &raw.arguments[1..],
+            "/usr/local/sbin/power",
+            problems,
+        ))),
         other => {
             let message = format!("unknown fence method \"{other}\"");
             report(problems, kind.span, message, suggest(other, &KINDS));

@@ -5,6 +5,7 @@ use crate::problem::{Problem, suggest};
 use crate::quantities::duration;
 use kdl::{KdlEntry, KdlNode, KdlValue};
 use miette::SourceSpan;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// A value with its location in the source.
@@ -12,6 +13,71 @@ use std::time::Duration;
 pub struct Spanned<T> {
     pub value: T,
     pub span: SourceSpan,
+}
+
+impl<T: Copy> Spanned<T> {
+    /// Returns the value if it is in `range`, and otherwise reports the setting `name`.
+    pub fn check_range<U: TryFrom<T> + PartialOrd>(
+        &self,
+        name: &str,
+        range: RangeInclusive<U>,
+        help: &str,
+        problems: &mut Vec<Problem>,
+    ) -> Option<U> {
+        let value = U::try_from(self.value)
+            .ok()
+            .filter(|value| range.contains(value));
+        if value.is_none() {
+            report(
+                problems,
+                self.span,
+                format!("`{name}` is out of range"),
+                help,
+            );
+        }
+        value
+    }
+}
+
+/// Validates a program and its arguments. The help for a relative path shows the program `example`.
+pub fn command_line(
+    words: &[Spanned<String>],
+    example: &str,
+    problems: &mut Vec<Problem>,
+) -> Vec<String> {
+    if let Some(program) = words.first()
+        && !program.value.starts_with('/')
+    {
+        report(
+            problems,
+            program.span,
+            format!("program \"{}\" is not an absolute path", program.value),
+            format!("for example: \"{example}\""),
+        );
+    }
+    if let Some(word) = words
+        .iter()
+        .find(|word| word.value.contains(char::is_control))
+    {
+        report(
+            problems,
+            word.span,
+            "the argument contains a control character",
+            "move the command into a script",
+        );
+    }
+
+    words.iter().map(|word| word.value.clone()).collect()
+}
+
+/// Reports that the lock `group` has a `feature` that only a group with services can have.
+pub fn reject_in_lock(problems: &mut Vec<Problem>, span: SourceSpan, group: &str, feature: &str) {
+    report(
+        problems,
+        span,
+        format!("lock group \"{group}\" cannot have {feature}"),
+        "add a unit or an address; without either, the group is only a lock for scripts",
+    );
 }
 
 /// Returns the span of the node's name, which errors about the whole node point at.

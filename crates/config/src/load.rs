@@ -4,7 +4,7 @@ use crate::{Config, Problems, decode, encoding, syntax};
 use std::path::Path;
 
 /// An error from loading a configuration file.
-#[derive(Debug, miette::Diagnostic)]
+#[derive(Debug)]
 pub enum LoadError {
     /// The file could not be read.
     Unreadable {
@@ -12,7 +12,6 @@ pub enum LoadError {
         source: std::io::Error,
     },
     /// The file is not a valid configuration.
-    #[diagnostic(transparent)]
     Invalid(Problems),
 }
 

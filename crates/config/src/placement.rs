@@ -82,14 +82,8 @@ impl Config {
 /// Validates `room`, the number of groups for which the node can be primary at once.
 pub fn capacity(node: &RawNode, problems: &mut Vec<Problem>) -> Option<usize> {
     let written = node.room.as_ref()?;
-    let room = usize::try_from(written.value)
-        .ok()
-        .filter(|room| (1..=GROUPS).contains(room));
-    if room.is_none() {
-        let help = format!("use 1 to {GROUPS} groups, or omit `room` for no limit");
-        report(problems, written.span, "`room` is out of range", help);
-    }
-    room
+    let help = format!("use 1 to {GROUPS} groups, or omit `room` for no limit");
+    written.check_range("room", 1..=GROUPS, &help, problems)
 }
 
 pub fn apply_rules(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem>) {

@@ -27,13 +27,7 @@ pub fn assign<'a>(
     let mut ports = BTreeMap::new();
     for volume in volumes() {
         let Some(given) = &volume.port else { continue };
-        let Some(port) = u16::try_from(given.value).ok().filter(|port| *port != 0) else {
-            report(
-                problems,
-                given.span,
-                "`port` is out of range",
-                "use 1 to 65535",
-            );
+        let Some(port) = given.check_range("port", 1..=u16::MAX, "use 1 to 65535", problems) else {
             continue;
         };
         if let Some((other, _)) = ports.iter().find(|(_, used)| **used == port) {

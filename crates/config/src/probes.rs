@@ -1,28 +1,23 @@
 //! Validation and defaults for `probe`, `check` and `uplink`.
 
-use crate::fields::{Spanned, report};
+use crate::fields::{Spanned, command_line, reject_in_lock, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawGroup, RawProbe};
 use crate::{Probe, ProbeKind};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(1);
 const FALL: u32 = 3;
 /// The range of intervals and timeouts. Shorter ones cause load, and longer ones detect nothing in time.
-const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(3600));
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(3600);
 const KINDS: [&str; 3] = ["http", "tcp", "exec"];
 const UPLINK_KINDS: [&str; 4] = ["ping", "tcp", "http", "exec"];
 
 pub fn probes(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
     if let (Some(probe), true) = (group.probes.first(), group.is_lock()) {
-        let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        report(
-            problems,
-            probe.span,
-            format!("lock group \"{}\" cannot have a probe", group.name.value),
-            help,
-        );
+        reject_in_lock(problems, probe.span, &group.name.value, "a probe");
     }
     group
         .probes
@@ -54,16 +49,7 @@ pub fn checks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
 
 pub fn uplinks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
     if let (Some(uplink), true) = (group.uplinks.first(), group.is_lock()) {
-        let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        report(
-            problems,
-            uplink.span,
-            format!(
-                "lock group \"{}\" cannot have an uplink check",
-                group.name.value
-            ),
-            help,
-        );
+        reject_in_lock(problems, uplink.span, &group.name.value, "an uplink check");
     }
     for user in group
         .uplinks
@@ -91,33 +77,21 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
     };
     let (interval, timeout) = (span(&raw.interval, INTERVAL), span(&raw.timeout, TIMEOUT));
     for (given, what) in [(&raw.interval, "interval"), (&raw.timeout, "timeout")] {
-        if let Some(given) = given
-            .as_ref()
-            .filter(|given| !(INTERVALS.0..=INTERVALS.1).contains(&given.value))
-        {
-            report(
-                problems,
-                given.span,
-                format!("`{what}` is out of range"),
-                "use \"50ms\" to \"1h\"",
-            );
+        if let Some(given) = given {
+            given.check_range(what, INTERVALS, "use \"50ms\" to \"1h\"", problems);
         }
     }
 
     let mut count = |given: &Option<Spanned<i128>>, default, what| {
         let Some(given) = given else { return default };
-        u32::try_from(given.value)
-            .ok()
-            .filter(|count| (1..=1000).contains(count))
-            .unwrap_or_else(|| {
-                report(
-                    problems,
-                    given.span,
-                    format!("`{what}` is out of range"),
-                    "use 1 to 1000 consecutive results",
-                );
-                default
-            })
+        given
+            .check_range(
+                what,
+                1..=1000,
+                "use 1 to 1000 consecutive results",
+                problems,
+            )
+            .unwrap_or(default)
     };
     let (rise, fall) = (count(&raw.rise, 1, "rise"), count(&raw.fall, FALL, "fall"));
 
@@ -203,32 +177,11 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
                 None
             }
         },
-        "exec" => {
-            if !target.value.starts_with('/') {
-                let help = "for example: \"/usr/bin/pg_isready\"";
-                report(
-                    problems,
-                    target.span,
-                    format!("program \"{}\" is not an absolute path", target.value),
-                    help,
-                );
-            }
-            let arguments = raw.arguments.iter().skip(1);
-            if let Some(word) = arguments
-                .clone()
-                .find(|word| word.value.contains(char::is_control))
-            {
-                report(
-                    problems,
-                    word.span,
-                    "the argument contains a control character",
-                    "move the command into a script",
-                );
-            }
-            Some(ProbeKind::Exec(
-                arguments.map(|word| word.value.clone()).collect(),
-            ))
-        }
+        "exec" => Some(ProbeKind::Exec(command_line(
+            &raw.arguments[1..],
+            "/usr/bin/pg_isready",
+            problems,
+        ))),
         _ => match target.value.parse() {
             Ok(address) => Some(ProbeKind::Ping(address)),
             Err(_) => {

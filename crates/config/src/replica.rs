@@ -163,26 +163,8 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
         _ => {}
     }
 
-    let candidates: Vec<&str> = group
-        .candidates
-        .iter()
-        .map(|candidate| candidate.value.as_str())
-        .collect();
-    if let Some(first) = raw
-        .first
-        .as_ref()
-        .filter(|first| !candidates.contains(&first.value.as_str()))
-    {
-        let message = format!(
-            "\"{}\" is not a candidate of group \"{}\"",
-            first.value, group.name.value
-        );
-        report(
-            problems,
-            first.span,
-            message,
-            suggest(&first.value, &candidates),
-        );
+    if let Some(first) = &raw.first {
+        group.check_candidate(first, problems);
     }
 
     let strict = parse_choice("mode", raw.mode.as_ref(), ["available", "strict"], problems);
@@ -192,7 +174,7 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
                 "remove `mode`; without an adapter, the group's units decide when writes wait";
             report(problems, mode.span, "`mode` requires `adapter`", help);
         }
-        Some(mode) if strict && candidates.len() < 2 => {
+        Some(mode) if strict && group.candidates.len() < 2 => {
             let help = "add a second candidate, or remove `mode`";
             report(
                 problems,

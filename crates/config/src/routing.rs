@@ -1,7 +1,7 @@
 //! Validation and defaults for the block of an `address`: its routes and its attach program.
 
 use crate::addresses::{ParseError, ip, is_link_local, ok_or_report, parse_error};
-use crate::fields::{Spanned, report};
+use crate::fields::{Spanned, command_line, report};
 use crate::problem::Problem;
 use crate::schema::{RawAddress, RawAttach, RawRoute};
 use crate::{Address, Group};
@@ -93,17 +93,8 @@ fn route(raw: &RawRoute, address: IpAddr, problems: &mut Vec<Problem>) -> Option
         .as_ref()
         .and_then(|via| ok_or_report(gateway(&via.value, address), via.span, problems));
     let metric = raw.metric.as_ref().and_then(|metric| {
-        let error = |_| {
-            (
-                "`metric` is out of range".into(),
-                format!("use 0 to {}", u32::MAX),
-            )
-        };
-        ok_or_report(
-            u32::try_from(metric.value).map_err(error),
-            metric.span,
-            problems,
-        )
+        let help = format!("use 0 to {}", u32::MAX);
+        metric.check_range("metric", 0..=u32::MAX, &help, problems)
     });
     Some(Route {
         destination: destination?,
@@ -177,47 +168,16 @@ fn gateway(text: &str, address: IpAddr) -> Result<IpAddr, ParseError> {
 fn attach(raw: &RawAttach, problems: &mut Vec<Problem>) -> Attach {
     let mut duration = |given: &Option<Spanned<Duration>>, name: &str, default| {
         let Some(given) = given else { return default };
-        if !(Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&given.value) {
-            report(
-                problems,
-                given.span,
-                format!("`{name}` is out of range"),
-                "use \"1s\" to \"1h\"",
-            );
-        }
+        let range = Duration::from_secs(1)..=Duration::from_secs(3600);
+        given.check_range(name, range, "use \"1s\" to \"1h\"", problems);
         given.value
     };
     let (interval, timeout) = (
         duration(&raw.interval, "interval", INTERVAL),
         duration(&raw.timeout, "timeout", TIMEOUT),
     );
-    if let Some(program) = raw
-        .command
-        .first()
-        .filter(|program| !program.value.starts_with('/'))
-    {
-        let message = format!("program \"{}\" is not an absolute path", program.value);
-        report(
-            problems,
-            program.span,
-            message,
-            "for example: \"/usr/local/sbin/attach-address\"",
-        );
-    }
-    if let Some(word) = raw
-        .command
-        .iter()
-        .find(|word| word.value.contains(char::is_control))
-    {
-        report(
-            problems,
-            word.span,
-            "the argument contains a control character",
-            "move the command into a script",
-        );
-    }
     Attach {
-        command: raw.command.iter().map(|word| word.value.clone()).collect(),
+        command: command_line(&raw.command, "/usr/local/sbin/attach-address", problems),
         interval,
         timeout,
     }

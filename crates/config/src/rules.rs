@@ -1,6 +1,6 @@
 //! Validates raw values and applies defaults.
 
-use crate::fields::{Spanned, report};
+use crate::fields::{Spanned, reject_in_lock, report};
 use crate::limits::{CLUSTER, SHOWN, UNIT};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawConfig, RawForced, RawGroup, RawHeartbeat, RawNode};
@@ -90,18 +90,8 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     }
 
     let port = raw.port.as_ref().map_or(Some(PORT_DEFAULT), |port| {
-        let value = u16::try_from(port.value)
-            .ok()
-            .filter(|port| (1..=65533).contains(port));
-        if value.is_none() {
-            report(
-                problems,
-                port.span,
-                "`port` is out of range",
-                "use 1 to 65533; the next two ports are also used",
-            );
-        }
-        value
+        let help = "use 1 to 65533; the next two ports are also used";
+        port.check_range("port", 1..=65533, help, problems)
     });
     let name = cluster.as_deref().unwrap_or_default();
     crate::volumes::volumes(
@@ -516,13 +506,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
     );
     let health_moves = parse_choice("health", group.health.as_ref(), ["tell", "move"], problems);
     if let (Some(health), true) = (&group.health, group.is_lock()) {
-        let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        report(
-            problems,
-            health.span,
-            format!("lock group \"{name}\" cannot have a `health` policy"),
-            help,
-        );
+        reject_in_lock(problems, health.span, &name, "a `health` policy");
     }
 
     if let Some(hostname) = &group.hostname {
@@ -628,19 +612,10 @@ fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
     let Some(written) = &group.moves_per_hour else {
         return MOVES_PER_HOUR;
     };
-    usize::try_from(written.value)
-        .ok()
-        .filter(|moves| *moves <= 1000)
-        .unwrap_or_else(|| {
-            let help = "use 0 to 1000; 0 means no limit, and the default is 10";
-            report(
-                problems,
-                written.span,
-                "`moves-per-hour` is out of range",
-                help,
-            );
-            MOVES_PER_HOUR
-        })
+    let help = "use 0 to 1000; 0 means no limit, and the default is 10";
+    written
+        .check_range("moves-per-hour", 0..=1000, help, problems)
+        .unwrap_or(MOVES_PER_HOUR)
 }
 
 const SUFFIXES: [&str; 5] = [".service", ".socket", ".timer", ".path", ".target"];

@@ -110,6 +110,27 @@ impl RawGroup {
     pub fn is_lock(&self) -> bool {
         self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none()
     }
+
+    /// Returns whether `node` is a candidate, and reports it if not.
+    pub fn check_candidate(&self, node: &Spanned<String>, problems: &mut Vec<Problem>) -> bool {
+        let known = self.candidate_names();
+        let is_known = known.contains(&node.value.as_str());
+        if !is_known {
+            let message = format!(
+                "\"{}\" is not a candidate of group \"{}\"",
+                node.value, self.name.value
+            );
+            report(problems, node.span, message, suggest(&node.value, &known));
+        }
+        is_known
+    }
+
+    pub fn candidate_names(&self) -> Vec<&str> {
+        self.candidates
+            .iter()
+            .map(|candidate| candidate.value.as_str())
+            .collect()
+    }
 }
 
 /// A `replica` line before validation.

@@ -1,7 +1,7 @@
 //! Validation and defaults for `volume`.
 
 use crate::disks::mount;
-use crate::fields::{Spanned, report};
+use crate::fields::{Spanned, reject_in_lock, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawAbandon, RawBacking, RawGroup, RawVolume};
 use crate::{
@@ -29,14 +29,7 @@ pub fn volumes(
     let mut names: Vec<&str> = Vec::new();
     for (raw, group) in raw.iter().zip(groups) {
         if let (Some(volume), true) = (raw.volumes.first(), group.is_lock()) {
-            let help =
-                "add a unit or an address; without either, the group is only a lock for scripts";
-            report(
-                problems,
-                volume.name.span,
-                format!("lock group \"{}\" cannot have a volume", group.name),
-                help,
-            );
+            reject_in_lock(problems, volume.name.span, &group.name, "a volume");
         }
         for volume in &raw.volumes {
             check_name(&volume.name, &names, problems);
@@ -145,19 +138,12 @@ fn asynchronous(
         return all;
     };
 
-    let known: Vec<&str> = group
-        .candidates
-        .iter()
-        .map(|candidate| candidate.value.as_str())
-        .collect();
+    let known = group.candidate_names();
     for node in &raw.nodes {
-        if !known.contains(&node.value.as_str()) {
-            let message = format!(
-                "\"{}\" is not a candidate of group \"{}\"",
-                node.value, group.name.value
-            );
-            report(problems, node.span, message, suggest(&node.value, &known));
-        } else if known.first() == Some(&node.value.as_str()) {
+        if !group.check_candidate(node, problems) {
+            continue;
+        }
+        if known.first() == Some(&node.value.as_str()) {
             let message = format!(
                 "the preferred candidate \"{}\" cannot be asynchronous",
                 node.value
@@ -241,11 +227,6 @@ pub fn abandon(
     let span = raw.generation.span;
     let example = "`hotspare force --volume` writes this: abandon \"67ef3285556f4d4b\" for=\"alpha\" reason=\"beta has burned down\"";
     let generation = generation(&raw.generation, example, problems);
-    let known: Vec<&str> = group
-        .candidates
-        .iter()
-        .map(|candidate| candidate.value.as_str())
-        .collect();
     let to = raw.to.as_ref();
     match to {
         None => report(
@@ -254,14 +235,9 @@ pub fn abandon(
             "`abandon` requires `for`, the node whose replica becomes authoritative",
             example,
         ),
-        Some(to) if !known.contains(&to.value.as_str()) => {
-            let message = format!(
-                "\"{}\" is not a candidate of group \"{}\"",
-                to.value, group.name.value
-            );
-            report(problems, to.span, message, suggest(&to.value, &known));
+        Some(to) => {
+            group.check_candidate(to, problems);
         }
-        Some(_) => {}
     }
     if raw
         .reason
@@ -349,11 +325,7 @@ fn backings(
     group: &RawGroup,
     problems: &mut Vec<Problem>,
 ) -> BTreeMap<String, BackingConfig> {
-    let candidates: Vec<&str> = group
-        .candidates
-        .iter()
-        .map(|candidate| candidate.value.as_str())
-        .collect();
+    let candidates = group.candidate_names();
     let (mut everywhere, mut places) = (None, BTreeMap::new());
     if let Some(extra) = group.candidates.get(REPLICAS_MAX) {
         let help =
@@ -402,20 +374,10 @@ fn backings(
                 report(problems, path.span, "duplicate default `backing`", help);
             }
             None => everywhere = Some(place()),
-            Some(node) if !candidates.contains(&node.value.as_str()) => {
-                let message = format!(
-                    "\"{}\" is not a candidate of group \"{}\"",
-                    node.value, group.name.value
-                );
-                report(
-                    problems,
-                    node.span,
-                    message,
-                    suggest(&node.value, &candidates),
-                );
-            }
             Some(node) => {
-                if places.insert(node.value.clone(), place()).is_some() {
+                if group.check_candidate(node, problems)
+                    && places.insert(node.value.clone(), place()).is_some()
+                {
                     let message = format!("duplicate `backing` for node \"{}\"", node.value);
                     report(problems, node.span, message, "keep one of the two");
                 }
