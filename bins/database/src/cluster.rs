@@ -8,7 +8,7 @@ use hotspare_daemon::{active_config, identity};
 use hotspare_host::paths;
 use hotspare_host::prelude::*;
 use hotspare_local::replica::{ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord};
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest};
+use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, gate_files};
 use hotspare_wire::{Key, PublicKey};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ pub struct Cluster {
 }
 
 fn active_digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_host::paths::RUNTIME).join("digest")).ok()
+    std::fs::read_to_string(Path::new(paths::RUNTIME).join("digest")).ok()
 }
 
 fn account(one: &Node, other: &Node) -> String {
@@ -204,16 +204,12 @@ impl Cluster {
 }
 
 pub fn gate_is_open(group: &str) -> bool {
-    Path::new(paths::GATES)
-        .join(format!("{group}.open"))
-        .exists()
+    gate_files::open_file(group).exists()
 }
 
 /// Returns whether the gate covers the replica unit, which it does from before a promotion until the stop proof (U2).
 pub fn may_be_writable(group: &str) -> bool {
-    Path::new(paths::GATES)
-        .join(format!("{group}.replica"))
-        .exists()
+    gate_files::file(group, "replica").exists()
 }
 
 /// Returns the path of a group's credentials or marker.

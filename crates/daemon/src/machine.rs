@@ -97,12 +97,9 @@ fn local_addresses() -> Values {
 
 /// Lists the interfaces that belong to a physical or emulated device.
 fn hardware_interfaces(interfaces: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(interfaces)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    paths.filter(|path| path.join("device").exists()).collect()
+    files::list(interfaces)
+        .filter(|path| path.join("device").exists())
+        .collect()
 }
 
 /// Returns whether a device has a MAC address that is not its permanent one.
@@ -116,11 +113,7 @@ fn has_software_mac(interfaces: &Path) -> bool {
 /// Returns the MAC addresses that the hardware or hypervisor provides. Those set by software can change with each boot.
 fn permanent_macs(interfaces: &Path) -> Values {
     let permanent = |path: PathBuf| {
-        let read = |name| {
-            std::fs::read_to_string(path.join(name))
-                .ok()
-                .map(|text| text.trim().to_owned())
-        };
+        let read = |name| files::value::<String>(path.join(name));
         let is_permanent = read("addr_assign_type")? == "0";
         read("bonding_slave/perm_hwaddr").or_else(|| read("address").filter(|_| is_permanent))
     };

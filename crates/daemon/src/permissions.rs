@@ -106,12 +106,8 @@ pub fn is_installed(file: &Path) -> bool {
 /// Returns the configuration files in clusters.d.
 #[must_use]
 pub fn other_cluster_files() -> Vec<PathBuf> {
-    let all = std::fs::read_dir(CLUSTERS)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    all.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
+    hotspare_host::files::list(CLUSTERS)
+        .filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
         .collect()
 }
 

@@ -1,6 +1,7 @@
 //! Inspects hardware watchdogs through sysfs. They reset a machine whose kernel or systemd hangs. The devices are never
 //! opened, because systemd owns them.
 
+use hotspare_host::files;
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,19 +24,17 @@ impl Watchdog {
     /// Returns the devices in `directory`, sorted by name. Unreadable devices are skipped.
     #[must_use]
     pub fn all(directory: &Path) -> Vec<Watchdog> {
-        let read = |path: &Path, what: &str| {
-            std::fs::read_to_string(path.join(what)).map(|text| text.trim().to_owned())
-        };
         let one = |path: &Path| {
             Some(Watchdog {
                 name: path.file_name()?.to_str()?.to_owned(),
-                identity: read(path, "identity").ok()?,
-                armed: read(path, "state").ok()? == "active",
-                timeout: Duration::from_secs(read(path, "timeout").ok()?.parse().ok()?),
+                identity: files::value(path.join("identity"))?,
+                armed: files::value::<String>(path.join("state"))? == "active",
+                timeout: Duration::from_secs(files::value(path.join("timeout"))?),
             })
         };
-        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-        let mut found: Vec<Watchdog> = entries.filter_map(|entry| one(&entry.path())).collect();
+        let mut found: Vec<Watchdog> = files::list(directory)
+            .filter_map(|path| one(&path))
+            .collect();
         found.sort_by(|one, other| one.name.cmp(&other.name));
         found
     }

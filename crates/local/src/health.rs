@@ -101,9 +101,7 @@ pub fn start_check_files(group: &str) -> [PathBuf; 2] {
 /// Returns whether `group` runs on this node, in which case it needs no start check.
 #[must_use]
 pub fn runs_here(group: &str) -> bool {
-    Path::new(hotspare_host::paths::GATES)
-        .join(format!("{group}.open"))
-        .exists()
+    crate::gate_files::open_file(group).exists()
 }
 
 /// Returns the problems that the last start check of `group` has found.

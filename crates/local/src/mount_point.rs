@@ -80,10 +80,7 @@ pub fn suspend() -> Result<Exit> {
     for path in recorded() {
         let flagged = std::fs::create_dir_all(hotspare_host::paths::GATES)
             .and_then(|()| std::fs::write(suspended_flag(), ""));
-        flagged.context(
-            Exit::CantCreate,
-            format!("cannot write {}", suspended_flag().display()),
-        )?;
+        flagged.writing(suspended_flag())?;
         unprotect(&path)?;
     }
     Ok(Exit::Done)
