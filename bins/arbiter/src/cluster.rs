@@ -7,12 +7,12 @@ mod relay;
 
 use crate::digests::ConfigDifferences;
 use crate::disk_test::DiskTest;
+use crate::effects::Effect;
 use crate::group::{GroupVoter, voting_state};
 use crate::resources::ResourceGuard;
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage, QUERY_INTERVAL};
 use hotspare_core::membership::MembershipCommand;
-use hotspare_core::message::VoterMessage;
 use hotspare_core::startup::VoterState;
 use hotspare_core::voter::VoterCommand;
 use hotspare_core::{GroupId, LeaseRecord, NodeId, Timestamp};
@@ -228,7 +228,7 @@ impl ClusterVoter {
         self.to_clients.refresh();
         self.to_peers.refresh();
         let mut outbox = Outbox::default();
-        self.tick_probation(now, &mut outbox)?;
+        self.tick_probation(now)?;
         let may_vote = self.machine.difference().is_none();
         for group_voter in self.groups.values_mut().filter(|_| may_vote) {
             let boot = group_voter.boot();
@@ -236,8 +236,8 @@ impl ClusterVoter {
                 VoterState::Voting(voter) => {
                     let commands = voter.tick(now);
                     let steps = group_voter.membership.tick(now, voter, boot);
-                    execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
-                    execute_membership_commands(group_voter, now, steps, &mut outbox)?;
+                    execute_voter_commands(&self.config, group_voter, now, commands);
+                    execute_membership_commands(group_voter, now, steps);
                 }
                 VoterState::Refused => {}
                 VoterState::Joining(joining) => {
@@ -252,9 +252,12 @@ impl ClusterVoter {
                         } else {
                             joining.tick(now)
                         };
-                    execute_join_commands(group_voter, commands, &mut outbox)?;
+                    execute_join_commands(group_voter, commands);
                 }
             }
+        }
+        for group_voter in self.groups.values_mut() {
+            outbox.collect(group_voter)?;
         }
 
         let mut out = self.encrypt(now, outbox);
@@ -271,6 +274,11 @@ impl ClusterVoter {
             }));
         }
         Ok(out)
+    }
+
+    /// Returns whether some state is not durable yet.
+    pub fn is_writing(&self) -> bool {
+        self.groups.values().any(|voter| !voter.effects.is_empty())
     }
 
     /// Boot-clock time of the next [`ClusterVoter::tick`].
@@ -430,15 +438,24 @@ impl Outbox {
         self.clients.entry(node).or_default()
     }
 
-    fn send_to_peer(&mut self, sender: &GroupVoter, to: NodeId, message: VoterMessage) {
-        let frame = Frame {
-            group: sender.group.id,
-            body: FrameBody::PeerVoter(message),
-        };
-        self.peers
-            .entry((to, sender.membership.digest()))
-            .or_default()
-            .push(frame);
+    /// Performs the effects of `voter` that do not wait for a write.
+    fn collect(&mut self, voter: &mut GroupVoter) -> Result {
+        let group = voter.group.id;
+        while let Some(effect) = voter.effects.pop()? {
+            match effect {
+                Effect::Remember(memory) => voter.volatile.save(&memory),
+                Effect::ToClient { to, message } => {
+                    let body = FrameBody::FromVoter(message);
+                    self.client(to).push(Frame { group, body });
+                }
+                Effect::ToPeer { to, list, message } => {
+                    let body = FrameBody::PeerVoter(message);
+                    let frames = self.peers.entry((to, list)).or_default();
+                    frames.push(Frame { group, body });
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -446,19 +463,13 @@ fn execute_membership_commands(
     group_voter: &mut GroupVoter,
     now: Timestamp,
     commands: impl IntoIterator<Item = MembershipCommand>,
-    outbox: &mut Outbox,
-) -> Result {
+) {
     for command in commands {
         match command {
-            MembershipCommand::Send { to, message } => {
-                outbox.send_to_peer(group_voter, to, message)
-            }
-            MembershipCommand::Persist(register) => {
-                group_voter.persist_membership(now, register)?
-            }
+            MembershipCommand::Send { to, message } => group_voter.send_to_peer(to, message),
+            MembershipCommand::Persist(register) => group_voter.persist_membership(now, register),
         }
     }
-    Ok(())
 }
 
 fn execute_voter_commands(
@@ -466,13 +477,12 @@ fn execute_voter_commands(
     group_voter: &mut GroupVoter,
     now: Timestamp,
     commands: Vec<VoterCommand>,
-    outbox: &mut Outbox,
-) -> Result {
+) {
     for command in commands {
         match command {
             VoterCommand::Persist(register) => {
                 let before = group_voter.store.stored.register.accepted;
-                group_voter.persist(now, register)?;
+                group_voter.persist(now, register);
                 // Replica progress is recorded every few seconds and is not worth logging.
                 let same = |value: &LeaseRecord| {
                     before.is_some_and(|(_, old)| {
@@ -483,33 +493,26 @@ fn execute_voter_commands(
                     log_holder_change(config, &group_voter.group.name, value);
                 }
             }
-            VoterCommand::Remember(memory) => group_voter.remember(&memory),
+            VoterCommand::Remember(memory) => group_voter.effects.push(Effect::Remember(memory)),
             VoterCommand::Reply { to, message } => {
-                let frame = Frame {
-                    group: group_voter.group.id,
-                    body: FrameBody::FromVoter(message),
-                };
-                outbox.client(to).push(frame);
+                group_voter.effects.push(Effect::ToClient { to, message })
             }
         }
     }
-    Ok(())
 }
 
 fn execute_join_commands(
     group_voter: &mut GroupVoter,
     commands: impl IntoIterator<Item = JoinCommand>,
-    outbox: &mut Outbox,
-) -> Result {
+) {
     for command in commands {
         match command {
-            JoinCommand::Send { to, message } => outbox.send_to_peer(group_voter, to, message),
+            JoinCommand::Send { to, message } => group_voter.send_to_peer(to, message),
             JoinCommand::Persist(stage, register) => {
-                group_voter.persist_join_progress(stage, register)?
+                group_voter.persist_join_progress(stage, register)
             }
         }
     }
-    Ok(())
 }
 
 fn log_holder_change(config: &Config, group: &str, value: LeaseRecord) {

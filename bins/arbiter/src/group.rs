@@ -1,5 +1,6 @@
 //! The voter of one group: its durable register, its volatile state, and whether it can vote yet.
 
+use crate::effects::{Effect, EffectQueue};
 use crate::reports::CandidateReports;
 use crate::volatile::{StateScope, VolatileStore};
 use hotspare_config::{Config, Group, Node};
@@ -24,7 +25,8 @@ pub struct GroupVoter {
     pub group: Group,
     pub state: VoterState,
     pub store: RegisterFile,
-    volatile: VolatileStore,
+    pub volatile: VolatileStore,
+    pub effects: EffectQueue,
     /// The voter lists that it answers.
     pub membership: Membership,
     startup: Startup,
@@ -123,6 +125,7 @@ impl GroupVoter {
             state,
             store,
             volatile,
+            effects: EffectQueue::default(),
             membership,
             startup,
             start_record: write,
@@ -149,20 +152,17 @@ impl GroupVoter {
     }
 
     /// Persists the progress of a joining voter, and starts voting once it has joined.
-    pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) -> Result {
+    pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) {
         let stored = self
             .startup
             .progress(stage, register, self.membership.digest());
-        self.store.write(stored).context(
-            Exit::IoErr,
-            "cannot write a register; the arbiter is exiting",
-        )?;
+        self.effects.push_write(self.store.prepare_write(stored));
 
         let (JoinStage::Joined, VoterState::Joining(joining)) = (stage, &self.state) else {
-            return Ok(());
+            return;
         };
         let voter = self.startup.joined(joining, register);
-        self.volatile.save(voter.memory());
+        self.effects.push(Effect::Remember(*voter.memory()));
         self.state = VoterState::Voting(Box::new(voter));
 
         let epoch = register.accepted.map_or(0, |(_, value)| value.epoch.0);
@@ -175,7 +175,6 @@ impl GroupVoter {
             ("EPOCH", epoch.to_string()),
         ];
         record(message_id::ARBITER_JOINED, Priority::Info, message, &fields);
-        Ok(())
     }
 
     /// Answers a peer voter's state query. The query proves that the peer is running again, so this voter stops voting
@@ -198,7 +197,7 @@ impl GroupVoter {
                 {
                     for command in voter.peer_returned(*boot) {
                         if let VoterCommand::Remember(memory) = command {
-                            self.volatile.save(&memory);
+                            self.effects.push(Effect::Remember(memory));
                         }
                     }
                 }
@@ -217,7 +216,7 @@ impl GroupVoter {
             return;
         };
         if voter.note_sender(from, boot) {
-            self.volatile.save(voter.memory());
+            self.effects.push(Effect::Remember(*voter.memory()));
             let name = config.node_name(from);
             tracing::warn!(
                 "{}: {name} was fenced but has not rebooted; its own vote is required again",
@@ -226,10 +225,8 @@ impl GroupVoter {
         }
     }
 
-    /// Writes the register and returns once it is durable.
-    ///
-    /// Fails if the write fails. No reply may be sent then.
-    pub fn persist(&mut self, now: Timestamp, register: Register) -> Result {
+    /// Queues a write of the register.
+    pub fn persist(&mut self, now: Timestamp, register: Register) {
         let longer =
             matches!(&self.state, VoterState::Voting(voter) if voter.has_longer_grant(now));
         let lease = match register.accepted == self.store.stored.register.accepted || longer {
@@ -242,16 +239,13 @@ impl GroupVoter {
             voters: Some(self.membership.digest()),
             ..self.store.stored
         };
-        self.store.write(stored).context(
-            Exit::IoErr,
-            "cannot write a register; the arbiter is exiting",
-        )
+        self.effects.push_write(self.store.prepare_write(stored));
     }
 
     /// Persists a step of a change of the voters.
-    pub fn persist_membership(&mut self, now: Timestamp, register: Register) -> Result {
+    pub fn persist_membership(&mut self, now: Timestamp, register: Register) {
         let is_new_phase = self.store.stored.voters != Some(self.membership.digest());
-        self.persist(now, register)?;
+        self.persist(now, register);
         match self.membership.phase() {
             Phase::Sealed if is_new_phase => {
                 tracing::info!(
@@ -265,7 +259,6 @@ impl GroupVoter {
             ),
             Phase::Old | Phase::Sealed => {}
         }
-        Ok(())
     }
 
     /// Returns the identifier of this boot.
@@ -274,8 +267,9 @@ impl GroupVoter {
         self.volatile.scope.boot
     }
 
-    pub fn remember(&self, memory: &VolatileState) {
-        self.volatile.save(memory);
+    pub fn send_to_peer(&mut self, to: NodeId, message: VoterMessage) {
+        let list = self.membership.digest();
+        self.effects.push(Effect::ToPeer { to, list, message });
     }
 
     /// Returns the boot-clock time of the next timer.
@@ -465,9 +459,10 @@ mod tests {
             None,
         );
         pair.state = VoterState::Voting(Box::new(voter.with_fence_vote(beta, None)));
-        pair.remember(&memory);
+        pair.volatile.save(&memory);
         for (boot, credit) in [(8, true), (7, false)] {
             pair.note_sender(&config, beta, boot);
+            settle(&mut pair);
             assert_eq!(pair.volatile.load().unwrap().credit, credit, "boot {boot}");
         }
     }
@@ -580,13 +575,30 @@ mod tests {
         };
         for command in voter.handle(now, alpha, ToVoter::Accept { ballot, value }) {
             match command {
-                VoterCommand::Persist(register) => group_voter.persist(now, register).unwrap(),
-                VoterCommand::Remember(memory) => group_voter.remember(&memory),
+                VoterCommand::Persist(register) => group_voter.persist(now, register),
+                VoterCommand::Remember(memory) => {
+                    group_voter.effects.push(Effect::Remember(memory))
+                }
                 VoterCommand::Reply { message, .. } => {
                     assert!(matches!(message, FromVoter::Accepted { .. }))
                 }
             }
         }
+        settle(group_voter);
+    }
+
+    /// Stores everything that the voter has queued.
+    fn settle(voter: &mut GroupVoter) {
+        crate::block_on(async {
+            while !voter.effects.is_empty() {
+                if let Some(Effect::Remember(memory)) = voter.effects.pop()? {
+                    voter.volatile.save(&memory);
+                }
+                std::thread::yield_now();
+            }
+            Ok(Exit::Done)
+        })
+        .unwrap();
     }
 
     #[test]

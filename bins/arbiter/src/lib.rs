@@ -1,6 +1,6 @@
 //! hotspare-arbiter: the sockets, timers and storage around the voting rules of `hotspare_core::voter`.
 //!
-//! The event loop only waits for datagrams, timers and its own disk. A promise is durable before it is sent.
+//! Registers are written outside the event loop. A promise is durable before it is sent.
 //!
 //! Each iteration waits for one datagram, status request, signal or timer. It passes a datagram to the cluster that
 //! owns it, runs the timers of all clusters, and then sends the replies.
@@ -12,6 +12,7 @@ mod args;
 mod cluster;
 mod digests;
 mod disk_test;
+mod effects;
 mod group;
 mod quorum_disk;
 mod reports;
@@ -59,13 +60,15 @@ fn vote(args: &Args) -> Result<Exit> {
             .for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
         return Ok(Exit::Done);
     }
-    journal::init();
+    journal::init_nonblocking();
     block_on(serve(clusters, args))
 }
 
 fn block_on(event_loop: impl Future<Output = Result<Exit>>) -> Result<Exit> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .max_blocking_threads(effects::WRITERS)
+        .thread_keep_alive(std::time::Duration::MAX)
         .build()
         .context(Exit::OsErr, "cannot start the async runtime")?
         .block_on(event_loop)
@@ -185,8 +188,14 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
         .map(|cluster| cluster.config.cluster.as_str())
         .collect();
     let message = format!("voting in {}", names.join(", "));
-    notify::ready(&message);
-    record(message_id::ARBITER_READY, Priority::Info, message, &[]);
+    record(
+        message_id::ARBITER_READY,
+        Priority::Info,
+        message.clone(),
+        &[],
+    );
+    // This waits for a busy systemd. It also starts the first writer, in case the node runs out of threads later.
+    tokio::task::spawn_blocking(move || notify::ready(&message));
     for (group, why) in clusters.iter().flat_map(ClusterVoter::joining) {
         tracing::info!("{group}: {why}");
     }
@@ -201,16 +210,22 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
         let due = due.unwrap_or(u64::MAX).min(now.boot + SLEEP_MAX);
         let mut buffer = [0; 2048];
         let mut from_disk = None;
+        // Neither a status nor the next instance may see a register that is not durable.
+        let is_durable = !clusters.iter().any(ClusterVoter::is_writing);
         let arrived = tokio::select! {
             biased;
-            _ = terminate.recv() => return Ok(Exit::Done),
-            _ = reload.recv() => return on_reload(args),
+            _ = terminate.recv(), if is_durable => return Ok(Exit::Done),
+            _ = reload.recv(), if is_durable => return on_reload(args),
             received = any_datagram(&sockets, &mut buffer) => Some(received?),
             received = disk_socket::receive(relay.as_ref()) => {
                 from_disk = Some(received.context(Exit::OsErr, "the socket for the quorum disk failed")?);
                 None
             }
-            () = answer_status(control.as_mut(), &clusters) => None,
+            () = effects::WRITTEN.notified() => None,
+            () = answer_status(control.as_mut(), &clusters), if is_durable => {
+                tokio::task::yield_now().await; // polls the sockets before the next query
+                None
+            }
             rung = alarm.until(due) => rung.map(|()| None).context(Exit::OsErr, "the timer failed")?,
         };
 

@@ -99,16 +99,25 @@ impl RegisterFile {
     ///
     /// Fails on an I/O error, after which the voter must make no further promise.
     pub fn write(&mut self, stored: StoredRegister) -> io::Result<()> {
-        let sequence = self.sequence + 1;
-        let (place, slot) = register::slot(sequence, self.owner, &stored);
-        let file = OpenOptions::new().write(true).open(&self.path)?;
-        file.write_all_at(&slot, place as u64)?;
-        file.sync_data()?;
-        self.sequence = sequence;
+        self.prepare_write(stored)()
+    }
+
+    /// Like [`RegisterFile::write`], but returns the blocking part. Writes must run one at a time and in order, so that
+    /// one slot is always intact.
+    pub fn prepare_write(&mut self, stored: StoredRegister) -> RegisterWrite {
+        self.sequence += 1;
         self.stored = stored;
-        Ok(())
+        let (place, slot) = register::slot(self.sequence, self.owner, &stored);
+        let path = self.path.clone();
+        Box::new(move || {
+            let file = OpenOptions::new().write(true).open(path)?;
+            file.write_all_at(&slot, place as u64)?;
+            file.sync_data()
+        })
     }
 }
+
+pub type RegisterWrite = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// Detects a register that the first release left half-created on a full disk. It never held a promise.
 fn is_unfinished(bytes: &[u8], owner: u64) -> bool {

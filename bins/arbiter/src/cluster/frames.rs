@@ -142,6 +142,7 @@ impl ClusterVoter {
         }
 
         match (body, &mut group_voter.state) {
+            _ if group_voter.effects.is_full() => {}
             (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
                 let replies = outbox.client(from);
                 let is_holder = voter
@@ -159,7 +160,7 @@ impl ClusterVoter {
 
                 self.resources.persist(now)?;
                 let commands = voter.handle_from(now, from, self.clients.standing(from), message);
-                execute_voter_commands(&self.config, group_voter, now, commands, outbox)?;
+                execute_voter_commands(&self.config, group_voter, now, commands);
             }
             (
                 FrameBody::PeerVoter(VoterMessage::Recalled {
@@ -171,22 +172,22 @@ impl ClusterVoter {
                 VoterState::Joining(joining),
             ) if !from_client => {
                 let commands = joining.on_recalled(from, round, stage, register, boot);
-                execute_join_commands(group_voter, commands, outbox)?;
+                execute_join_commands(group_voter, commands);
             }
             (
                 FrameBody::PeerVoter(reply @ VoterMessage::Recalled { .. }),
                 VoterState::Voting(voter),
             ) if !from_client => {
                 let command = group_voter.membership.on_recalled(now, from, &reply, voter);
-                execute_membership_commands(group_voter, now, command, outbox)?;
+                execute_membership_commands(group_voter, now, command);
             }
             (FrameBody::PeerVoter(message), _) if !from_client => {
                 if let Some(answer) = group_voter.answer_peer(&self.config, from, &message) {
-                    outbox.send_to_peer(group_voter, from, answer);
+                    group_voter.send_to_peer(from, answer);
                 }
             }
             _ => {} // A voter does not reply until it has joined (V8).
         }
-        Ok(())
+        outbox.collect(group_voter)
     }
 }

@@ -1,6 +1,6 @@
 //! Lets a voter with a new network card rejoin (M5).
 
-use super::{ClusterVoter, Outbox};
+use super::ClusterVoter;
 use crate::group::GroupVoter;
 use hotspare_core::joining::{JoinStage, QUERY_INTERVAL, STILL_WAITING};
 use hotspare_core::message::VoterMessage;
@@ -31,8 +31,8 @@ impl ClusterVoter {
     }
 
     /// Queries the peers, and accepts this machine once every group has passed.
-    pub(super) fn tick_probation(&mut self, now: Timestamp, outbox: &mut Outbox) -> Result {
-        if !self.machine.has_new_hardware() || now.boot < self.next_query {
+    pub(super) fn tick_probation(&mut self, now: Timestamp) -> Result {
+        if !self.machine.has_new_hardware() || now.boot < self.next_query || self.is_writing() {
             return Ok(());
         }
         self.next_query = now.plus(QUERY_INTERVAL * 5).boot;
@@ -42,9 +42,9 @@ impl ClusterVoter {
             round: now.boot,
             boot: STILL_WAITING,
         };
-        for voter in self.groups.values() {
+        for voter in self.groups.values_mut() {
             for peer in &peers {
-                outbox.send_to_peer(voter, *peer, query);
+                voter.send_to_peer(*peer, query);
             }
         }
 
