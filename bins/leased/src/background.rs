@@ -3,12 +3,21 @@
 use hotspare_host::Result;
 use std::io;
 use std::thread::{self, JoinHandle};
+use tokio::runtime::{Builder, Handle};
 
 pub fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     thread::Builder::new().name(name.into()).spawn(work)
+}
+
+/// Starts a runtime on its own thread, which lasts as long as the process.
+pub fn runtime(name: &str) -> io::Result<Handle> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let handle = runtime.handle().clone();
+    spawn(name, move || runtime.block_on(std::future::pending::<()>()))?;
+    Ok(handle)
 }
 
 /// Starts a write and logs its failure. The thread returns whether it has succeeded.

@@ -8,7 +8,7 @@
 //!
 //! Each iteration waits for datagrams, or for one control request, timer, signal or observation of an observer,
 //! and passes each to the group that it concerns. It then runs the timers that are due and sends all output in one
-//! batch. The observers watch systemd and the node, so that the loop never waits for D-Bus.
+//! batch. The observers watch systemd and the node on other threads, so that the loop never waits for them.
 
 mod args;
 mod background;
@@ -65,7 +65,7 @@ fn start(args: Args) -> Result<Exit> {
         return Ok(Exit::Done);
     }
 
-    journal::init();
+    journal::init_nonblocking();
     let (node, requests) = Daemon::open(config, me, &key)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -7,9 +7,9 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The receive buffer that is requested, in bytes. All groups of a node report at the same moment, each in its own
-/// datagrams, and a full buffer would also drop renewals. The kernel limits it to `net.core.rmem_max`, and doubles it.
-const RECEIVE_BUFFER: usize = 1 << 20;
+/// The receive buffer that is requested, in bytes, which the kernel doubles. It is the default of `net.core.rmem_max`,
+/// so that no host needs tuning.
+const RECEIVE_BUFFER: usize = 212_992;
 
 /// A daemon's offset from the cluster's base port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ fn bind_v6(port: u16) -> io::Result<UdpSocket> {
 
 fn register_readable(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
     socket.set_nonblocking(true)?;
-    if socket::getsockopt(&socket, sockopt::RcvBuf).is_ok_and(|size| size < RECEIVE_BUFFER) {
+    if socket::getsockopt(&socket, sockopt::RcvBuf).is_ok_and(|size| size < 2 * RECEIVE_BUFFER) {
         let _ = socket::setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER); // the default suffices for a few groups
     }
     crate::alarm::register_readable(socket)

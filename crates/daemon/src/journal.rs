@@ -1,6 +1,7 @@
 //! Structured journal records. A hung journald must never stall a decision, so records pass through a bounded queue to
 //! a writer thread. Overflowing records are dropped and counted.
 
+use std::fmt::Debug;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -8,7 +9,9 @@ use std::time::Duration;
 
 pub use libsystemd::logging::Priority;
 use tracing::Level;
+use tracing::field::Field;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Layer};
 
 /// The capacity of the record queue.
 const QUEUE_MAX: usize = 512;
@@ -35,19 +38,54 @@ static ORIGIN: OnceLock<Vec<(&str, String)>> = OnceLock::new();
 
 /// Sets up logging: the journal under systemd, standard error elsewhere. `HOTSPARE_LOG=debug` shows more.
 pub fn init() {
+    install(JournalLayer(|record| write_out(&record)));
+}
+
+/// Like [`init`], but `tracing` events also pass through the queue.
+pub fn init_nonblocking() {
+    queue();
+    install(JournalLayer(enqueue));
+}
+
+fn install(journal: JournalLayer) {
     use tracing_subscriber::prelude::*;
     let filter = log_filter(&std::env::var("HOTSPARE_LOG").unwrap_or_default());
     let registry = tracing_subscriber::registry().with(filter);
-    match tracing_journald::layer().ok().filter(|_| under_systemd()) {
-        // The default prefix "F_" would hide MESSAGE_ID from journalctl.
-        Some(layer) => registry.with(layer.with_field_prefix(None)).init(),
-        None => registry
-            .with(
-                tracing_subscriber::fmt::layer()
-                    .with_writer(std::io::stderr)
-                    .without_time(),
-            )
-            .init(),
+    if under_systemd() {
+        registry.with(journal).init();
+    } else {
+        let terminal = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        registry.with(terminal.without_time()).init();
+    }
+}
+
+/// Converts `tracing` events to records.
+struct JournalLayer(fn(Record));
+
+impl<S: tracing::Subscriber> Layer<S> for JournalLayer {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        let source = event.metadata();
+        let priority = match *source.level() {
+            Level::ERROR => Priority::Error,
+            Level::WARN => Priority::Warning,
+            Level::INFO => Priority::Notice,
+            Level::DEBUG => Priority::Info,
+            Level::TRACE => Priority::Debug,
+        };
+
+        let mut message = String::new();
+        let mut fields = vec![("TARGET".into(), source.target().into())];
+        fields.extend(source.file().map(|it| ("CODE_FILE".into(), it.into())));
+        fields.extend(source.line().map(|it| ("CODE_LINE".into(), it.to_string())));
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "message" => message = format!("{value:?}"),
+            name => fields.push((name.to_uppercase(), format!("{value:?}"))),
+        });
+        self.0(Record {
+            priority,
+            message,
+            fields,
+        });
     }
 }
 
@@ -163,12 +201,11 @@ fn build_record(
 
 /// Writes one record without waiting. `fields` get the prefix `HOTSPARE_`.
 pub fn record(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
-    if queue()
-        .try_send(WriterRequest::Write(build_record(
-            id, priority, message, fields,
-        )))
-        .is_err()
-    {
+    enqueue(build_record(id, priority, message, fields));
+}
+
+fn enqueue(record: Record) {
+    if queue().try_send(WriterRequest::Write(record)).is_err() {
         DROPPED.fetch_add(1, Ordering::Relaxed);
     }
 }

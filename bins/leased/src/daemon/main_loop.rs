@@ -2,6 +2,7 @@
 
 use super::{Daemon, Outgoing};
 use crate::args::Args;
+use crate::background;
 use crate::control::{self, Call};
 use crate::events::GroupEvent;
 use crate::group::GroupDriver;
@@ -16,9 +17,11 @@ use hotspare_daemon::reload::keeps_key;
 use hotspare_daemon::{clock, notify};
 use hotspare_host::prelude::*;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, channel};
+use tokio::task::JoinSet;
 
 /// Longest time between two sweeps, in nanoseconds. It also keeps the watchdog fed.
 const MAX_SWEEP_INTERVAL_NS: u64 = 1_000_000_000;
@@ -34,8 +37,8 @@ pub enum Shutdown {
 }
 
 /// Handles SIGHUP. An invalid configuration is ignored.
-fn on_reload(args: &Args) -> Option<Shutdown> {
-    match keeps_key(&args.config, args.node.as_deref()) {
+fn on_reload(file: &Path, node: Option<&str>) -> Option<Shutdown> {
+    match keeps_key(file, node) {
         Ok(true) => Some(Shutdown::Reexec),
         Ok(false) => Some(Shutdown::Exit),
         Err(failure) => {
@@ -63,6 +66,10 @@ pub async fn serve(
     let mut reload = signal(SignalKind::hangup()).context(Exit::OsErr, "cannot handle signals")?;
     let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
 
+    let background =
+        background::runtime("observers").context(Exit::OsErr, "cannot start a thread")?;
+    let in_background = background.enter();
+    tokio::spawn(async { notify::ready("starting") }); // waits for a busy systemd
     let (events, mut observed) = channel(64);
     let watch = |run: &GroupDriver| {
         WatchedGroup::new(&node.config, &node.me, &run.config, events.clone()).into()
@@ -73,8 +80,9 @@ pub async fn serve(
     let services = node.groups.values().map(|run| run.supervisor.subscribe());
     stalls::start(watched.iter().cloned().zip(services));
     tokio::spawn(bus::run(watched, requests));
-    notify::ready("starting");
+    drop(in_background);
 
+    let mut reloads = JoinSet::new();
     let mut leaving: Option<(u64, Shutdown)> = None;
     loop {
         let now = clock::now();
@@ -99,23 +107,23 @@ pub async fn serve(
                 Event::Disk(received.context(Exit::OsErr, "the socket for the quorum disk failed")?)
             }
             rung = alarm.until(due) => rung.map(|()| Event::Timer).context(Exit::OsErr, "the timer failed")?,
-            Some(call) = calls.recv() => Event::Call(call),
+            Some(call) = calls.recv(), if reloads.is_empty() => Event::Call(call),
             Some((group, observed)) = observed.recv() => Event::Observed(group, observed),
             _ = terminate.recv() => Event::Shutdown(Shutdown::Exit),
-            _ = reload.recv() => match on_reload(args) {
-                Some(shutdown) => Event::Shutdown(shutdown),
-                None => Event::Timer,
-            },
+            _ = reload.recv() => {
+                let file = args.config.clone();
+                let name = args.node.clone();
+                reloads.spawn_on(async move { on_reload(&file, name.as_deref()) }, &background);
+                Event::Timer
+            }
+            Some(checked) = reloads.join_next() => checked.ok().flatten().map_or(Event::Timer, Event::Shutdown),
         };
 
         let mut out = Outgoing::default();
         node.sweep_pending |= !matches!(event, Event::Datagram(..) | Event::Disk(_)); // for a datagram, its content decides
+        let may_have_backlog = matches!(event, Event::Call(_)) || !observed.is_empty();
         match event {
-            Event::Datagram(length, source) => {
-                node.datagram(&buffer[..length], source, &mut out);
-                node.drain(&socket, &mut buffer, &mut out)
-                    .context(Exit::OsErr, "the network socket failed")?;
-            }
+            Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
             Event::Disk(datagram) => node.on_disk_datagram(datagram, &mut out),
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
@@ -136,6 +144,9 @@ pub async fn serve(
             }
         }
 
+        // A retry would invalidate the replies that have already arrived.
+        node.drain(&socket, &mut buffer, &mut out)
+            .context(Exit::OsErr, "the network socket failed")?;
         node.order_fencing();
         node.tick(&mut out);
         tracker.set_groups(
@@ -148,6 +159,9 @@ pub async fn serve(
         node.send_to_disks(&mut out, disks.as_mut());
         node.send(out, &mut socket);
         notify::ping_watchdog();
+        if may_have_backlog {
+            tokio::task::yield_now().await; // the runtime notices datagrams only when it has control
+        }
     }
 }
 

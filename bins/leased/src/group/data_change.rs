@@ -39,7 +39,8 @@ impl DataChange {
             .served_since
             .is_some_and(|since| now.longest_since(since) >= STANDBY_DELAY);
         if serving > Some(stopped_in) || never_stopped || !self.marker.exists() {
-            let _ = std::fs::remove_file(&self.marker);
+            let marker = self.marker.clone();
+            let _ = crate::background::spawn("data-change", || std::fs::remove_file(marker));
             self.epoch = None;
             return None;
         }
@@ -80,7 +81,12 @@ mod tests {
                 reasons.map(|reason| reason.is_some_and(|it| it.restricts())),
                 waits
             );
-            assert_eq!(marker.exists(), waits[1]);
+            let is_settled = || marker.exists() == waits[1];
+            assert!(hotspare_host::wait::until(
+                std::time::Duration::from_secs(10),
+                1,
+                is_settled
+            ));
         }
     }
 }

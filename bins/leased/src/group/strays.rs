@@ -74,11 +74,17 @@ impl StrayTracker {
         if !self.had_primary && lease.status().epoch.0 > 0 {
             self.had_primary = true;
             let path = state_file(&group.name, "led");
-            if let Err(error) = std::fs::write(&path, "") {
-                tracing::error!("cannot write {}: {error}", path.display());
-            }
-            if !group.storage_units().is_empty() {
-                request_reconcile(); // the mount points can now be write-protected
+            let has_storage = !group.storage_units().is_empty();
+            let write = move || {
+                if let Err(error) = std::fs::write(&path, "") {
+                    tracing::error!("cannot write {}: {error}", path.display());
+                }
+                if has_storage {
+                    request_reconcile(); // the mount points can now be write-protected
+                }
+            };
+            if crate::background::spawn("led", write.clone()).is_err() {
+                write();
             }
         }
         self.had_primary
