@@ -25,7 +25,9 @@ pub fn wire(bytes: &[u8]) -> bool {
     let frames = decode(bytes);
     let beat = decode_beat(bytes);
     if let Ok(frames) = &frames {
-        assert_eq!(decode(&encode(frames)).as_ref(), Ok(frames));
+        for frame in frames.chunks(1) {
+            assert_eq!(decode(&encode(frame)).as_deref(), Ok(frame));
+        }
     }
     if let Ok(beat) = &beat {
         assert_eq!(decode_beat(&encode_beat(beat)).as_ref(), Ok(beat));

@@ -25,7 +25,7 @@ use hotspare_host::prelude::*;
 use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VotingState};
 use hotspare_local::status::voter_problems::VoterProblems;
 use hotspare_reachability::{HostNetwork, Monitor};
-use hotspare_wire::{Endpoint, Frame, FrameBody, Service, decode, encode};
+use hotspare_wire::{Batch, Endpoint, Frame, FrameBody, Service, decode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -191,7 +191,7 @@ impl ClusterVoter {
                 return Ok(out);
             }
         };
-        if frames.iter().all(Frame::uses_cluster_link) {
+        if frames.iter().any(Frame::uses_cluster_link) {
             routes.learn(since, from, source);
         }
         if !from_client {
@@ -260,18 +260,20 @@ impl ClusterVoter {
             outbox.collect(group_voter)?;
         }
 
-        let mut out = self.encrypt(now, outbox);
-        if self.is_announcement_due(now) {
-            out.extend(self.announce(now));
-        }
-
-        let now = Duration::from_nanos(now.boot);
+        let mut out = Vec::new();
+        let since = Duration::from_nanos(now.boot);
         for (group, monitor) in &mut self.monitors {
-            monitor.tick(now);
+            monitor.tick(since);
             let messages = monitor.take_messages().into_iter();
             out.extend(messages.filter_map(|message| {
-                message.encrypt(now, *group, &mut self.clients, &self.to_clients)
+                let reports = &mut outbox.reports;
+                message.dispatch(since, *group, &mut self.clients, &self.to_clients, reports)
             }));
+        }
+
+        out.extend(self.encrypt(now, outbox));
+        if self.is_announcement_due(now) {
+            out.extend(self.announce(now));
         }
         Ok(out)
     }
@@ -298,39 +300,36 @@ impl ClusterVoter {
     fn encrypt(&mut self, now: Timestamp, mut outbox: Outbox) -> Vec<Outgoing> {
         self.divert_to_disks(&mut outbox);
         let mut out = Vec::new();
-        let mut send = |endpoint: &mut Endpoint,
-                        routes: &Routes,
-                        to: NodeId,
-                        head: &[Frame],
-                        frames: &[Frame]| {
-            let route = routes.get(&to).cloned().unwrap_or_default();
-            for chunk in frames.chunks(6) {
-                let datagrams = endpoint.send(
-                    Duration::from_nanos(now.boot),
-                    to,
-                    encode(&[head, chunk].concat()),
-                );
-                out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
+        let mut send = |endpoint: &mut Endpoint, routes: &Routes, to: NodeId, batch: Batch| {
+            for datagram in endpoint.send_batch(Duration::from_nanos(now.boot), to, batch) {
+                out.push((datagram, routes.get(&to).cloned().unwrap_or_default()));
             }
         };
 
-        for (to, frames) in outbox.clients {
-            send(
-                &mut self.clients,
-                &self.to_clients,
-                to,
-                &[Frame::disk_test(self.disk_test.evidence())],
-                &frames,
-            );
+        for (to, messages) in &outbox.clients {
+            let head = &[Frame::disk_test(self.disk_test.evidence())];
+            let batch = Batch {
+                head,
+                messages,
+                reports: &[],
+            };
+            send(&mut self.clients, &self.to_clients, *to, batch);
         }
-        for ((to, list), frames) in outbox.peers {
-            send(
-                &mut self.peers,
-                &self.to_peers,
-                to,
-                &[Frame::voters(list)],
-                &frames,
-            );
+        for ((to, list), messages) in &outbox.peers {
+            let head = &[Frame::voters(*list)];
+            let batch = Batch {
+                head,
+                messages,
+                reports: &[],
+            };
+            send(&mut self.peers, &self.to_peers, *to, batch);
+        }
+        for (to, frames) in &outbox.reports {
+            let batch = Batch {
+                reports: &Vec::from_iter(frames),
+                ..Batch::default()
+            };
+            send(&mut self.clients, &self.to_clients, *to, batch);
         }
         out
     }
@@ -429,6 +428,8 @@ impl ClusterVoter {
 #[derive(Default)]
 struct Outbox {
     clients: BTreeMap<NodeId, Vec<Frame>>,
+    /// Frames for clients that expect no reply.
+    reports: BTreeMap<NodeId, Vec<Frame>>,
     /// By recipient and voter list, which can differ between groups during a change.
     peers: BTreeMap<(NodeId, u64), Vec<Frame>>,
 }

@@ -207,7 +207,9 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
             .iter()
             .filter_map(|cluster| cluster.wake_at(now))
             .min();
-        let due = due.unwrap_or(u64::MAX).min(now.boot + SLEEP_MAX);
+        // Rounding keeps a burst of datagrams from setting the timer for each.
+        let latest = (now.boot + SLEEP_MAX).next_multiple_of(SLEEP_MAX / 8);
+        let due = due.unwrap_or(u64::MAX).min(latest);
         let mut buffer = [0; 2048];
         let mut from_disk = None;
         // Neither a status nor the next instance may see a register that is not durable.

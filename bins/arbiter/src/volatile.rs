@@ -5,6 +5,8 @@ use hotspare_core::{Epoch, Incarnation, LeaseRecord, NodeId, Timestamp};
 use hotspare_host::files;
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
+use std::fs::File;
+use std::io::Write;
 use std::path::PathBuf;
 
 /// The conditions under which stored grants are valid. After a reboot or a change of voters, they are unknown.
@@ -21,6 +23,8 @@ pub struct VolatileStore {
     pub scope: StateScope,
     /// The last write failed. This limits the warning to one per failure.
     write_failed: Cell<bool>,
+    /// The state in the file without its deadline, and the length of the file.
+    saved: Cell<Option<(VolatileState, usize)>>,
 }
 
 impl VolatileStore {
@@ -30,16 +34,39 @@ impl VolatileStore {
             path,
             scope,
             write_failed: Cell::new(false),
+            saved: Cell::new(None),
         }
     }
 
-    /// Replaces the file atomically, without syncing.
+    /// Stores `memory` without syncing.
+    ///
+    /// A renewal overwrites the file, which is much cheaper than replacing it. It only raises the digits of a deadline,
+    /// so even a partial write leaves one that is not earlier.
     pub fn save(&self, memory: &VolatileState) {
+        let text = serialize(self.scope, memory);
+        let mut timeless = *memory;
+        if let Some(grant) = &mut timeless.grant {
+            grant.until = Timestamp::default();
+        }
+
+        let shape = Some((timeless, text.len()));
+        let overwrite = || {
+            File::options()
+                .write(true)
+                .open(&self.path)?
+                .write_all(text.as_bytes())
+        };
+        if self.saved.replace(shape) != shape || self.write_failed.get() || overwrite().is_err() {
+            self.replace(&text);
+        }
+    }
+
+    /// Replaces the file atomically.
+    fn replace(&self, text: &str) {
         let fresh = self.path.with_extension("new");
         let path = self.path.display();
-        let text = serialize(self.scope, memory);
         let write =
-            || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
+            || std::fs::write(&fresh, text).and_then(|()| std::fs::rename(&fresh, &self.path));
         // If /run is full, reuse the space of the old file. A crash in between only causes a quarantine.
         let written = write().or_else(|_| std::fs::remove_file(&self.path).and_then(|()| write()));
 
@@ -232,13 +259,46 @@ mod tests {
     }
 
     #[test]
+    fn only_a_renewal_overwrites_the_file() {
+        use std::os::unix::fs::MetadataExt;
+
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("default.json");
+        let volatile = VolatileStore::new(path.clone(), StateScope { boot: 9, voters: 1 });
+        let save = |epoch, boot| {
+            let grant = Some(Grant {
+                holder: NodeId(1),
+                incarnation: Incarnation { boot: 1, nonce: 1 },
+                epoch: Epoch(epoch),
+                until: Timestamp { boot, raw: 5 },
+            });
+            let memory = VolatileState {
+                grant,
+                ..VolatileState::default()
+            };
+            volatile.save(&memory);
+            assert_eq!(volatile.load(), Some(memory));
+            path.metadata().unwrap().ino()
+        };
+
+        assert_eq!(save(1, 10), save(1, 20));
+        assert_ne!(save(1, 30), save(2, 40));
+        assert_ne!(save(2, 99), save(2, 100));
+        std::fs::remove_file(&path).unwrap();
+        save(2, 101);
+    }
+
+    #[test]
     fn a_failed_write_leaves_no_stale_state() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.json");
         let volatile = VolatileStore::new(path.clone(), StateScope { boot: 9, voters: 1 });
         volatile.save(&VolatileState::default());
         std::fs::create_dir(directory.path().join("default.new")).unwrap(); // Makes the write fail, even for root.
-        volatile.save(&VolatileState::default());
+        volatile.save(&VolatileState {
+            credit: true,
+            ..VolatileState::default()
+        });
         assert!(volatile.write_failed.get() && volatile.load().is_none() && !path.exists());
         std::fs::remove_dir(directory.path().join("default.new")).unwrap();
         volatile.save(&VolatileState::default());

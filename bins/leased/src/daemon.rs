@@ -12,12 +12,10 @@ mod sweep;
 use crate::group::{self, GroupAction, GroupDriver};
 use crate::observers::bus::BusRequest;
 use crate::state_files::state_directory;
-use crate::time::uptime;
 use crate::{history, round_trips};
 use fencing::FenceActions;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
-use hotspare_core::message::PeerMessage;
 use hotspare_core::{GroupId, NodeId};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
@@ -61,11 +59,12 @@ struct Outgoing {
     voters: BTreeMap<NodeId, Vec<Frame>>,
     peers: BTreeMap<NodeId, Vec<Frame>>,
     raw: Vec<(Vec<u8>, Vec<SocketAddr>)>,
-    /// Frames for peers that need their own datagram, because an older release drops the whole datagram.
-    unbatched: Vec<(NodeId, Frame)>,
-    /// Frames for every voter, one datagram each.
+    /// Frames that expect no reply, for one lease client or arbiter.
+    peer_reports: BTreeMap<NodeId, Vec<Frame>>,
+    voter_reports: BTreeMap<NodeId, Vec<Frame>>,
+    /// Frames for every voter.
     reports: Vec<Frame>,
-    /// Frames for the group's other candidates, one datagram each.
+    /// Frames for the group's other candidates.
     candidates: Vec<Frame>,
 }
 
@@ -167,20 +166,8 @@ impl Daemon {
                         .push(Frame { group, body });
                 }
                 GroupAction::ToPeer { to, message } => {
-                    let is_pin = matches!(message, PeerMessage::Pin { .. });
-                    let frame = Frame {
-                        group,
-                        body: FrameBody::Peer(message),
-                    };
-                    if !is_pin {
-                        out.peers.entry(to).or_default().push(frame);
-                    } else if self
-                        .peers
-                        .releases(uptime())
-                        .any(|(node, release)| node == to && release.is_some())
-                    {
-                        out.unbatched.push((to, frame));
-                    }
+                    let body = FrameBody::Peer(message);
+                    out.peers.entry(to).or_default().push(Frame { group, body });
                 }
                 GroupAction::Fence(target) => self.request_fence(target.node),
                 GroupAction::CheckFailedUnits => {

@@ -63,29 +63,26 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Encrypts the message and returns it with its destinations, or `None` if there is no session with the recipient.
-    pub fn encrypt(
+    /// Adds a message for the cluster links to `batches`. Any other is encrypted and returned with its destination, if
+    /// there is a session with the recipient.
+    pub fn dispatch(
         self,
         now: Duration,
         group: GroupId,
         endpoint: &mut Endpoint,
         routes: &BTreeMap<NodeId, Vec<SocketAddr>>,
+        batches: &mut BTreeMap<NodeId, Vec<Frame>>,
     ) -> Option<(Vec<u8>, Vec<SocketAddr>)> {
-        let links = routes.get(&self.to)?;
-        let port = links.first()?.port();
-        let datagram = endpoint.send_one_way(
-            now,
-            self.to,
-            &encode(&[Frame {
-                group,
-                body: FrameBody::Reachability(self.message),
-            }]),
-        )?;
-        Some((
-            datagram,
-            self.via
-                .map_or_else(|| links.clone(), |ip| vec![SocketAddr::new(ip, port)]),
-        ))
+        let body = FrameBody::Reachability(self.message);
+        let frame = Frame { group, body };
+        let Some(ip) = self.via else {
+            batches.entry(self.to).or_default().push(frame);
+            return None;
+        };
+
+        let port = routes.get(&self.to)?.first()?.port();
+        let datagram = endpoint.send_one_way(now, self.to, &encode(&[frame]))?;
+        Some((datagram, vec![SocketAddr::new(ip, port)]))
     }
 }
 

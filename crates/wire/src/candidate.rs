@@ -1,18 +1,15 @@
 //! The eligibility report that a lease client sends to the voters and the other candidates.
 //!
-//! Older releases ignore it ([`crate::fragments`]). Trailing bytes are ignored, so that fields can be appended.
+//! Trailing bytes are ignored, so that fields can be appended.
 
-use crate::{evidence, fragments};
-use hotspare_core::GroupId;
+use crate::evidence;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use hotspare_core::takeover::Evidence;
 use std::collections::BTreeMap;
 
-/// A reserved group id that identifies this message.
-pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 9);
 /// The largest body whose fragments fit in one datagram.
-const BODY_MAX: usize = 730;
+const BODY_MAX: usize = 722;
 const UNITS_TEXT_MAX: usize = 120;
 const USERS_MAX: usize = 8;
 const USER_NAME_MAX: usize = 32;
@@ -55,9 +52,7 @@ impl CandidateReport {
     }
 }
 
-pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
-    let mut body = Writer(Vec::new());
-    body.u64(group.0);
+pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     body.u64(report.config);
     body.bool(report.primary);
     body.bool(report.serving);
@@ -95,14 +90,13 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
 
-    write_reasons(&mut body, &reasons, tail.0.len() + 2 + size_of::<u64>());
+    write_reasons(body, &reasons, tail.0.len() + 2 + size_of::<u64>());
     body.0.extend(tail.0);
     if report.evidence.is_some() {
-        write_reasons(&mut body, &trailing, 1 + size_of::<u64>());
+        write_reasons(body, &trailing, 1 + size_of::<u64>());
         body.bool(report.has_managed_data);
         report.settings.iter().for_each(|digest| body.u64(*digest));
     }
-    fragments::write(w, MESSAGE_ID, &body.0);
 }
 
 /// Writes a list of reasons, and truncates their texts so that `reserved` more bytes fit.
@@ -117,9 +111,7 @@ fn write_reasons(body: &mut Writer, reasons: &[&Reason], reserved: usize) {
     }
 }
 
-pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed> {
-    let mut r = Reader(fragments::read(bytes)?);
-    let group = GroupId(r.u64()?);
+pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
     let mut report = CandidateReport {
         config: r.u64()?,
         primary: r.bool()?,
@@ -133,14 +125,14 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
     for _ in 0..r.u8()? {
         report.timers.insert(r.u64()?, r.u64()?);
     }
-    read_reasons(&mut r, &mut report.reasons)?;
+    read_reasons(r, &mut report.reasons)?;
     if !r.0.is_empty() {
-        report.evidence = Some(evidence::read(&mut r)?);
-        read_reasons(&mut r, &mut report.reasons)?;
+        report.evidence = Some(evidence::read(r)?);
+        read_reasons(r, &mut report.reasons)?;
         report.has_managed_data = !r.0.is_empty() && r.bool()?;
         report.settings = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
     }
-    Ok((group, report))
+    Ok(report)
 }
 
 fn read_reasons(r: &mut Reader, reasons: &mut Vec<Reason>) -> Result<(), Malformed> {
@@ -164,6 +156,7 @@ fn read_reasons(r: &mut Reader, reasons: &mut Vec<Reason>) -> Result<(), Malform
 mod tests {
     use super::*;
     use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
+    use hotspare_core::GroupId;
     use hotspare_core::NodeId;
     use hotspare_core::takeover::{FenceEvidence, VoteEvidence};
 

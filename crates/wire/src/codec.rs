@@ -3,15 +3,16 @@
 use crate::candidate::{self, CandidateReport};
 use crate::connections::{self, ConnectionRange};
 use crate::report::{self, GroupReport};
-use crate::resources::{self, ResourceMessage};
+use crate::resources::ResourceMessage;
 use crate::start::{self, StartMessage};
-use crate::{evidence, footprint, fragments, reachability};
+use crate::{bulk, evidence, legacy, reachability};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{
     FromVoter, Pause, PeerMessage, Pin, Refusal, SendTime, SwitchoverReply, ToVoter, VoterMessage,
 };
+use hotspare_core::resources::ResourceId;
 use hotspare_core::takeover::{Evidence, VoteEvidence};
 use hotspare_core::voter::Register;
 use hotspare_core::{GroupId, Timestamp};
@@ -33,15 +34,11 @@ pub enum FrameBody {
     PeerVoter(VoterMessage),
     Start(StartMessage),
     Resources(ResourceMessage),
-    /// Must be the only frame in its datagram.
     Report(Box<GroupReport>),
-    /// Sent in a datagram of its own.
     Reachability(reachability::Message),
     /// A lease client's eligibility, for voters and other candidates.
     Candidate(Box<CandidateReport>),
-    /// Must be the only frame in its datagram.
     Connections(ConnectionRange),
-    /// Must be the only frame in its datagram.
     Footprint(Vec<u8>),
     /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
     Voters(u64),
@@ -51,10 +48,40 @@ pub enum FrameBody {
     Echo(std::time::Duration),
 }
 
-/// A reserved group ID. Releases without [`FrameBody::Voters`] see a request for an unknown group and ignore it.
-const NO_GROUP: GroupId = GroupId(u64::MAX);
+/// The types of frames. The numbers must never change.
+pub(crate) mod kind {
+    pub const VOTERS: u8 = 0;
+    pub const REPORT: u8 = 1;
+    pub const CONNECTIONS: u8 = 2;
+    pub const CANDIDATE: u8 = 9;
+    pub const REACHABILITY: u8 = 16;
+    pub const DISK_TEST: u8 = 24;
+    pub const ECHO: u8 = 25;
+    pub const COVERS: u8 = 40;
+    pub const QUERY: u8 = 41;
+    pub const MEMBER: u8 = 42;
+    pub const RESERVED: u8 = 43;
+    pub const FOOTPRINT: u8 = 59;
+    /// Any other message. Its first byte is its type.
+    pub const TAGGED: u8 = 255;
+}
+
+/// The group of a frame that concerns the whole node.
+pub(crate) const NO_GROUP: GroupId = GroupId(u64::MAX);
 
 impl Frame {
+    /// Returns whether this frame applies to `next`, so that both must be in one datagram.
+    pub(crate) fn qualifies(&self, next: &Frame) -> bool {
+        matches!(
+            (&self.body, &next.body),
+            (FrameBody::Resources(ResourceMessage::Covers(_)), _)
+                | (
+                    FrameBody::Resources(ResourceMessage::Reserved(_)),
+                    FrameBody::FromVoter(_)
+                )
+        )
+    }
+
     /// Returns whether the source address of this frame's datagram is a cluster link of its sender. Reachability checks
     /// also use the service network.
     #[must_use]
@@ -87,7 +114,7 @@ impl Frame {
     #[must_use]
     pub fn disk_test(result: VoteEvidence) -> Frame {
         Frame {
-            group: evidence::MESSAGE_ID,
+            group: NO_GROUP,
             body: FrameBody::DiskTest(result),
         }
     }
@@ -96,7 +123,7 @@ impl Frame {
     #[must_use]
     pub fn echo(sent: std::time::Duration) -> Frame {
         Frame {
-            group: evidence::ECHO_ID,
+            group: NO_GROUP,
             body: FrameBody::Echo(sent),
         }
     }
@@ -158,153 +185,79 @@ numbered!(refusal_byte, refusal_of, Refusal, "refusal", {
 numbered!(stage_byte, stage_of, JoinStage, "stage", { Fresh = 0, Ready = 1, Joined = 2, Returning = 3 });
 numbered!(answer_byte, answer_of, SwitchoverReply, "answer", { Granted = 0, Busy = 1, NotHolder = 2, NotReady = 3 });
 
-/// Encodes `frames` as the plaintext of one datagram.
-#[must_use]
-pub fn encode(frames: &[Frame]) -> Vec<u8> {
-    let mut w = Writer(Vec::with_capacity(128 * frames.len()));
-
-    for frame in frames {
-        if !matches!(
-            frame.body,
-            FrameBody::Report(_)
-                | FrameBody::Reachability(_)
-                | FrameBody::Candidate(_)
-                | FrameBody::Connections(_)
-                | FrameBody::Footprint(_)
-                | FrameBody::Resources(_)
-        ) {
-            w.u64(frame.group.0);
-        }
-        match &frame.body {
-            FrameBody::ToVoter(message) => to_voter(&mut w, message),
-            FrameBody::FromVoter(message) => from_voter(&mut w, message),
-            FrameBody::Peer(message) => peer(&mut w, message),
-            FrameBody::PeerVoter(message) => peer_voter(&mut w, message),
-            FrameBody::Voters(digest) => {
-                w.u8(33);
-                w.u64(*digest);
-                w.u64(0);
-            }
-            FrameBody::DiskTest(result) => evidence::write_disk_test(&mut w, *result),
-            FrameBody::Echo(sent) => evidence::write_echo(&mut w, *sent),
-            FrameBody::Start(word) => start::write(&mut w, word),
-            FrameBody::Report(status) => report::write(&mut w, frame.group, status),
-            FrameBody::Candidate(report) => candidate::write(&mut w, frame.group, report),
-            FrameBody::Resources(message) => resources::write(&mut w, frame.group, *message),
-            FrameBody::Footprint(message) => footprint::write(&mut w, frame.group, message),
-            FrameBody::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
-            FrameBody::Reachability(message) => reachability::write(&mut w, frame.group, message),
-        }
-    }
-    w.0
-}
-
-/// Decodes the plaintext of a datagram. Its length bounds the number of frames.
+/// Decodes the plaintext of a datagram in either encoding. Its length bounds the number of frames.
 ///
 /// Fails if any frame is malformed. No frame is returned then.
 pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
-    let mut r = Reader(bytes);
-    let (mut frames, mut reported, mut connected) = (Vec::new(), Vec::new(), Vec::new());
-    let mut eligibility = Vec::new();
-    let mut observed = Vec::new();
-    let mut relayed = Vec::new();
+    match bytes.strip_prefix(&bulk::MARKER) {
+        Some(entries) => bulk::decode(entries),
+        None => legacy::decode(bytes),
+    }
+}
 
-    while !r.0.is_empty() {
-        let group = GroupId(r.u64()?);
-        let body = match r.u8()? {
-            tag @ 1..=5 => FrameBody::ToVoter(read_to_voter(&mut r, tag)?),
-            tag @ 16..=21 => FrameBody::FromVoter(read_from_voter(&mut r, tag)?),
-            33 if group == NO_GROUP => match (r.u64()?, r.u64()?) {
-                (digest, 0) => FrameBody::Voters(digest),
-                _ => {
-                    return Err(Malformed::Unknown {
-                        what: "voter list",
-                        value: 33,
-                    });
-                }
-            },
-            fragments::KIND if group == report::MESSAGE_ID => {
-                reported.extend(r.take::<16>()?);
-                continue;
-            }
-            fragments::KIND if resources::MESSAGE_IDS.contains(&group) => {
-                frames.push(resources::read(&mut r, group)?);
-                continue;
-            }
-            fragments::KIND if group == reachability::MESSAGE_ID => {
-                observed.extend(r.take::<16>()?);
-                continue;
-            }
-            fragments::KIND if group == connections::MESSAGE_ID => {
-                connected.extend(r.take::<16>()?);
-                continue;
-            }
-            fragments::KIND if group == footprint::MESSAGE_ID => {
-                relayed.extend(r.take::<16>()?);
-                continue;
-            }
-            fragments::KIND if group == candidate::MESSAGE_ID => {
-                eligibility.extend(r.take::<16>()?);
-                continue;
-            }
-            fragments::KIND if group == evidence::MESSAGE_ID => {
-                FrameBody::DiskTest(evidence::read_vote(&mut Reader(&r.take::<16>()?))?)
-            }
-            fragments::KIND if group == evidence::ECHO_ID => {
-                FrameBody::Echo(Reader(&r.take::<16>()?).span()?)
-            }
-            tag @ 32..=36 => FrameBody::Peer(read_peer(&mut r, tag)?),
+/// Encodes `body` into empty writers, and returns its [`kind`]. The `appendix` has fields that were added later.
+pub(crate) fn write_body(w: &mut Writer, appendix: &mut Writer, body: &FrameBody) -> u8 {
+    use ResourceMessage::{Covers, Member, Query, Reserved};
+
+    let (kind, ()) = match body {
+        FrameBody::ToVoter(it) => (kind::TAGGED, to_voter(w, it)),
+        FrameBody::FromVoter(it) => (kind::TAGGED, from_voter(w, it)),
+        FrameBody::Peer(it) => (kind::TAGGED, peer(w, it)),
+        FrameBody::PeerVoter(it) => (kind::TAGGED, peer_voter(w, it)),
+        FrameBody::Start(it) => (kind::TAGGED, start::write(w, it)),
+        FrameBody::Voters(digest) => (kind::VOTERS, w.u64(*digest)),
+        FrameBody::Report(it) => (kind::REPORT, report::write(w, appendix, it)),
+        FrameBody::Connections(it) => (kind::CONNECTIONS, connections::write(w, it)),
+        FrameBody::Candidate(it) => (kind::CANDIDATE, candidate::write(w, it)),
+        FrameBody::Reachability(it) => (kind::REACHABILITY, reachability::write(w, appendix, it)),
+        FrameBody::DiskTest(it) => (kind::DISK_TEST, evidence::write_vote(w, *it)),
+        FrameBody::Echo(sent) => (kind::ECHO, w.span(*sent)),
+        FrameBody::Resources(Covers(digest)) => (kind::COVERS, w.u64(*digest)),
+        FrameBody::Resources(Query(digest)) => (kind::QUERY, w.u64(*digest)),
+        FrameBody::Resources(Member(id)) => (kind::MEMBER, w.u64(id.0)),
+        FrameBody::Resources(Reserved(id)) => (kind::RESERVED, w.u64(id.0)),
+        FrameBody::Footprint(bytes) => (kind::FOOTPRINT, w.0.extend(bytes)),
+    };
+    kind
+}
+
+/// Decodes what [`write_body`] encodes.
+pub(crate) fn read_body(kind: u8, r: &mut Reader, appendix: &[u8]) -> Result<FrameBody, Malformed> {
+    let unknown = |value| {
+        Err(Malformed::Unknown {
+            what: "message",
+            value,
+        })
+    };
+
+    Ok(match kind {
+        kind::TAGGED => match r.u8()? {
+            tag @ 1..=5 => FrameBody::ToVoter(read_to_voter(r, tag)?),
+            tag @ 16..=21 => FrameBody::FromVoter(read_from_voter(r, tag)?),
+            tag @ 32..=36 => FrameBody::Peer(read_peer(r, tag)?),
             48 => FrameBody::PeerVoter(VoterMessage::Recall {
                 round: r.u64()?,
                 boot: r.u64()?,
             }),
-            49 => FrameBody::PeerVoter(read_recalled(&mut r)?),
+            49 => FrameBody::PeerVoter(read_recalled(r)?),
             64 => FrameBody::Start(StartMessage::Query),
-            65 => FrameBody::Start(start::read_progress(&mut r)?),
-            value => {
-                return Err(Malformed::Unknown {
-                    what: "message",
-                    value,
-                });
-            }
-        };
-        frames.push(Frame { group, body });
-    }
-
-    if !eligibility.is_empty() {
-        let (group, report) = candidate::read(&eligibility)?;
-        frames.push(Frame {
-            group,
-            body: FrameBody::Candidate(Box::new(report)),
-        });
-    }
-    if !reported.is_empty() {
-        let (group, status) = report::read(&reported)?;
-        frames.push(Frame {
-            group,
-            body: FrameBody::Report(Box::new(status)),
-        });
-    }
-    if !observed.is_empty() {
-        let (group, message) = reachability::read(&observed)?;
-        frames.push(Frame {
-            group,
-            body: FrameBody::Reachability(message),
-        });
-    }
-    if !connected.is_empty() {
-        let (group, stretch) = connections::read(&connected)?;
-        frames.push(Frame {
-            group,
-            body: FrameBody::Connections(stretch),
-        });
-    }
-    frames.extend(
-        (!relayed.is_empty())
-            .then(|| footprint::read(&relayed))
-            .transpose()?,
-    );
-    Ok(frames)
+            65 => FrameBody::Start(start::read_progress(r)?),
+            tag => return unknown(tag),
+        },
+        kind::VOTERS => FrameBody::Voters(r.u64()?),
+        kind::REPORT => FrameBody::Report(Box::new(report::read(r, appendix)?)),
+        kind::CONNECTIONS => FrameBody::Connections(connections::read(r)?),
+        kind::CANDIDATE => FrameBody::Candidate(Box::new(candidate::read(r)?)),
+        kind::REACHABILITY => FrameBody::Reachability(reachability::read(r, appendix)?),
+        kind::DISK_TEST => FrameBody::DiskTest(evidence::read_vote(r)?),
+        kind::ECHO => FrameBody::Echo(r.span()?),
+        kind::COVERS => FrameBody::Resources(ResourceMessage::Covers(r.u64()?)),
+        kind::QUERY => FrameBody::Resources(ResourceMessage::Query(r.u64()?)),
+        kind::MEMBER => FrameBody::Resources(ResourceMessage::Member(ResourceId(r.u64()?))),
+        kind::RESERVED => FrameBody::Resources(ResourceMessage::Reserved(ResourceId(r.u64()?))),
+        kind::FOOTPRINT => FrameBody::Footprint(r.0.to_vec()),
+        _ => return unknown(kind),
+    })
 }
 
 fn to_voter(w: &mut Writer, message: &ToVoter) {

@@ -1,15 +1,9 @@
 //! The TCP connections to a group's addresses. The primary sends them to the other candidates, so that its successor
 //! can reset them after a failover.
-//!
-//! Older releases ignore this message (`fragments`).
 
-use crate::fragments;
-use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use std::net::{IpAddr, SocketAddr};
 
-/// The reserved group ID of this message.
-pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 2);
 /// The maximum encoded size of the connections in one message.
 const PAYLOAD_MAX: usize = 680;
 
@@ -50,26 +44,20 @@ pub fn split_into_ranges(list: &[Connection]) -> Vec<ConnectionRange> {
     }
 }
 
-pub(crate) fn write(w: &mut Writer, group: GroupId, stretch: &ConnectionRange) {
-    let mut body = Writer(Vec::new());
-    body.u64(group.0);
+pub(crate) fn write(body: &mut Writer, stretch: &ConnectionRange) {
     body.option(stretch.after, write_one);
     body.bool(stretch.is_last);
     stretch
         .connections
         .iter()
-        .for_each(|connection| write_one(&mut body, *connection));
-    fragments::write(w, MESSAGE_ID, &body.0);
+        .for_each(|connection| write_one(body, *connection));
 }
 
-/// Decodes the message from the concatenated fragments of a datagram.
-pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, ConnectionRange), Malformed> {
-    let mut r = Reader(fragments::read(fragments)?);
-    let group = GroupId(r.u64()?);
+pub(crate) fn read(r: &mut Reader) -> Result<ConnectionRange, Malformed> {
     let (behind, is_last) = (r.option(read_one)?, r.bool()?);
     let mut connections = Vec::new();
     while !r.0.is_empty() {
-        let next = read_one(&mut r)?;
+        let next = read_one(r)?;
         if connections
             .last()
             .copied()
@@ -86,14 +74,11 @@ pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, ConnectionRange), Malfo
     if connections.is_empty() && !is_last {
         return Err(Malformed::Short(1)); // The range has no end.
     }
-    Ok((
-        group,
-        ConnectionRange {
-            after: behind,
-            is_last,
-            connections,
-        },
-    ))
+    Ok(ConnectionRange {
+        after: behind,
+        is_last,
+        connections,
+    })
 }
 
 fn write_one(w: &mut Writer, (local, client): Connection) {

@@ -1,13 +1,8 @@
 //! The encoding of the evidence for a takeover. Values of later releases decode as untested.
 
-use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
 
-/// The reserved group ID of a voter's disk test.
-pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 24);
-/// The reserved group ID of a timestamp that a voter sends back.
-pub(crate) const ECHO_ID: GroupId = GroupId(u64::MAX - 25);
 /// The number of voters that fit into a candidate report. Any others count as unreachable.
 const VOTERS_MAX: usize = 14;
 
@@ -41,20 +36,6 @@ pub(crate) fn read_vote(r: &mut Reader) -> Result<VoteEvidence, Malformed> {
         },
         _ => VoteEvidence::Untested,
     })
-}
-
-/// Writes a disk test as one fragment, which older releases ignore (`fragments`).
-pub(crate) fn write_disk_test(w: &mut Writer, result: VoteEvidence) {
-    w.u8(crate::fragments::KIND);
-    write_vote(w, result);
-    w.0.extend([0; 11]);
-}
-
-/// Writes a timestamp as one fragment.
-pub(crate) fn write_echo(w: &mut Writer, sent: std::time::Duration) {
-    w.u8(crate::fragments::KIND);
-    w.span(sent);
-    w.u64(0);
 }
 
 pub(crate) fn write(w: &mut Writer, evidence: &Evidence) {

@@ -1,7 +1,7 @@
 //! Wire formats. [`codec`] encodes messages, and [`session`] encrypts them between two nodes.
 //!
 //! ```text
-//!  Vec<Frame> --codec--> plaintext --session--> datagram            (one suite, no plaintext mode, no negotiation)
+//!  Vec<Frame> --codec--> plaintext --session--> datagram            (one suite, no plaintext mode)
 //!
 //!  initiate  [1][1][cluster 8][service 1][index 4][noise message 1][mac 16]
 //!  respond   [1][2][your index 4][my index 4][noise message 2]
@@ -12,13 +12,14 @@
 //! The crate is sans-io: callers supply bytes and the current time.
 #![forbid(unsafe_code)]
 
+mod bulk;
 mod candidate;
 pub mod codec;
 pub mod connections;
 pub mod disk;
 mod evidence;
 pub mod footprint;
-mod fragments;
+mod legacy;
 pub mod quorum_disk;
 pub mod reachability;
 mod records;
@@ -32,15 +33,16 @@ pub mod start;
 pub mod stream;
 
 pub use candidate::CandidateReport;
-pub use codec::{Frame, FrameBody, Heartbeat, decode, decode_beat, encode, encode_beat};
+pub use codec::{Frame, FrameBody, Heartbeat, decode, decode_beat, encode_beat};
 pub use connections::{Connection, ConnectionRange};
 pub use hotspare_core::bytes::Malformed;
 /// The path under which the first release exported the volume codec.
 pub use hotspare_volume::codec as volume;
+pub use legacy::encode;
 pub use release::Release;
 pub use report::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
 pub use resources::ResourceMessage;
-pub use session::{Endpoint, HandshakeParameters, Key, PublicKey, Service};
+pub use session::{Batch, Endpoint, HandshakeParameters, Key, PublicKey, Service};
 pub use start::{StartMessage, StartProgress, StartState};
 
 /// The wire format version. Messages with another version are rejected.
@@ -52,3 +54,5 @@ pub const VERSION: u8 = 1;
 
 /// The maximum datagram size in bytes, which fits the minimum IPv6 MTU of 1280.
 pub const DATAGRAM_MAX: usize = 1232;
+/// The maximum size of the plaintext of a datagram.
+const PLAINTEXT_MAX: usize = DATAGRAM_MAX - 64;

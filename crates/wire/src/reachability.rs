@@ -1,17 +1,14 @@
-//! Messages with which nodes check a group's addresses and share the results. Earlier releases ignore them.
+//! Messages with which nodes check a group's addresses and share the results.
 
-use crate::fragments;
+use hotspare_core::NodeId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
-use hotspare_core::{GroupId, NodeId};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The reserved group ID that identifies this message.
-pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 16);
 /// The number of results that fit into one datagram.
 pub const RESULTS_MAX: usize = 12;
 
-/// A reachability message. It is sent in a datagram of its own.
+/// A reachability message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     Observation(Observation),
@@ -65,9 +62,7 @@ pub enum PortQuality {
     Lossy = 2,
 }
 
-pub(crate) fn write(w: &mut Writer, group: GroupId, message: &Message) {
-    let mut body = Writer(Vec::new());
-    body.u64(group.0);
+pub(crate) fn write(body: &mut Writer, appendix: &mut Writer, message: &Message) {
     match message {
         Message::Observation(observation) => {
             body.u8(0);
@@ -76,7 +71,7 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, message: &Message) {
             body.bool(observation.isolated);
             body.option(observation.failing_for, Writer::span);
             for result in &observation.results {
-                write_ip(&mut body, result.address);
+                write_ip(body, result.address);
                 body.option(result.source, write_ip);
                 body.u8(result.failures);
                 body.option(result.reached_ago, Writer::span);
@@ -85,36 +80,30 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, message: &Message) {
         }
         Message::EchoRequest { target, reply_to } => {
             body.u8(1);
-            write_ip(&mut body, *target);
-            write_ip(&mut body, *reply_to);
+            write_ip(body, *target);
+            write_ip(body, *reply_to);
         }
         Message::EchoReply { target } => {
             body.u8(2);
-            write_ip(&mut body, *target);
+            write_ip(body, *target);
         }
     }
-    fragments::write(w, MESSAGE_ID, &body.0);
     if let Message::Observation(Observation { results, .. }) = message
         && results
             .iter()
             .any(|result| result.port != PortQuality::Unknown)
     {
-        let ports: Vec<u8> = results.iter().map(|result| result.port as u8).collect();
-        fragments::write(w, MESSAGE_ID, &ports);
+        appendix
+            .0
+            .extend(results.iter().map(|result| result.port as u8));
     }
 }
 
-pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
-    let r = &mut Reader(fragments::read(bytes)?);
-    let group = GroupId(r.u64()?);
+pub(crate) fn read(r: &mut Reader, appendix: &[u8]) -> Result<Message, Malformed> {
     let message = match r.u8()? {
         0 => {
             let (primary, serving, isolated) = (r.option(Reader::node)?, r.bool()?, r.bool()?);
             let failing_for = r.option(Reader::span)?;
-            let ports = fragments::next(bytes)
-                .map(fragments::read)
-                .transpose()?
-                .unwrap_or_default();
             let mut results = Vec::new();
             while !r.0.is_empty() {
                 results.push(CheckResult {
@@ -123,7 +112,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
                     failures: r.u8()?,
                     reached_ago: r.option(Reader::span)?,
                     attached: r.option(Reader::bool)?,
-                    port: match ports.get(results.len()) {
+                    port: match appendix.get(results.len()) {
                         Some(1) => PortQuality::Clean,
                         Some(2) => PortQuality::Lossy,
                         _ => PortQuality::Unknown,
@@ -153,7 +142,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
         }
     };
     r.end()?;
-    Ok((group, message))
+    Ok(message)
 }
 
 fn write_ip(w: &mut Writer, ip: IpAddr) {
@@ -176,6 +165,7 @@ fn read_ip(r: &mut Reader) -> Result<IpAddr, Malformed> {
 mod tests {
     use super::*;
     use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
+    use hotspare_core::GroupId;
 
     #[test]
     fn port_quality_is_appended_to_the_released_encoding() {

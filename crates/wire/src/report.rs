@@ -1,15 +1,10 @@
 //! The group status that each lease client reports to all voters, so that `hotspare status` agrees on every node.
-//!
-//! Older releases ignore this message (`fragments`).
 
-use crate::fragments;
+use hotspare_core::NodeId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 pub use hotspare_core::eligibility::CandidateCondition;
-use hotspare_core::{GroupId, NodeId};
 use std::time::Duration;
 
-/// The reserved group ID of this message.
-pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 1);
 /// The maximum length of a text field in bytes.
 const TEXT_MAX: usize = 200;
 
@@ -54,9 +49,7 @@ pub struct GroupReport {
     pub catching_up: Option<ResyncReport>,
 }
 
-pub(crate) fn write(w: &mut Writer, group: GroupId, report: &GroupReport) {
-    let mut body = Writer(Vec::new());
-    body.u64(group.0);
+pub(crate) fn write(body: &mut Writer, appendix: &mut Writer, report: &GroupReport) {
     body.u8(match report.condition {
         CandidateCondition::Unready => 0,
         CandidateCondition::Ready => 1,
@@ -78,20 +71,14 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &GroupReport) {
         w.span(moved.ago);
         w.span(moved.out);
     });
-    fragments::write(w, MESSAGE_ID, &body.0);
     if let Some(copy) = report.catching_up {
-        let mut more = Writer(Vec::new());
-        more.u64(copy.node.0);
-        more.u8(copy.percent);
-        more.option(copy.left, Writer::span);
-        fragments::write(w, MESSAGE_ID, &more.0);
+        appendix.u64(copy.node.0);
+        appendix.u8(copy.percent);
+        appendix.option(copy.left, Writer::span);
     }
 }
 
-/// Decodes the message from the concatenated fragments of a datagram.
-pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, GroupReport), Malformed> {
-    let mut r = Reader(fragments::read(fragments)?);
-    let group = GroupId(r.u64()?);
+pub(crate) fn read(r: &mut Reader, appendix: &[u8]) -> Result<GroupReport, Malformed> {
     let condition = match r.u8()? {
         0 => CandidateCondition::Unready,
         1 => CandidateCondition::Ready,
@@ -122,23 +109,21 @@ pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, GroupReport), Malformed
         })
     })?;
     r.end()?;
-    let catching_up = fragments::next(fragments).map(catching_up).transpose()?;
-    Ok((
-        group,
-        GroupReport {
-            condition,
-            paused,
-            voters,
-            state,
-            failed,
-            moved,
-            catching_up,
-        },
-    ))
+    let catching_up = (!appendix.is_empty())
+        .then(|| catching_up(Reader(appendix)))
+        .transpose()?;
+    Ok(GroupReport {
+        condition,
+        paused,
+        voters,
+        state,
+        failed,
+        moved,
+        catching_up,
+    })
 }
 
-fn catching_up(fragments: &[u8]) -> Result<ResyncReport, Malformed> {
-    let mut r = Reader(fragments::read(fragments)?);
+fn catching_up(mut r: Reader) -> Result<ResyncReport, Malformed> {
     Ok(ResyncReport {
         node: r.node()?,
         percent: r.u8()?,

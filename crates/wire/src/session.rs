@@ -10,17 +10,21 @@
 //! authenticated.
 //!
 //! ```text
-//!  initiation payload  [timestamp 8][my index 4][boot 8][uptime 8][version 6]
-//!  response payload    [my index 4][boot 8][uptime 8][version 6]
+//!  initiation payload  [timestamp 8][my index 4][boot 8][uptime 8][version 6][features 1]
+//!  response payload    [my index 4][boot 8][uptime 8][version 6][features 1]
 //! ```
 //!
-//! Release 0.1.0 sends no payload, and releases up to 0.3.0 end it after the index. All ignore what follows.
+//! Release 0.1.0 sends no payload, releases up to 0.3.0 end it after the index, and 0.4.0 after the version.
+//! All ignore what follows.
 //!
 //! An unauthenticated datagram costs one keyed hash: the MAC that ends an initiation is keyed with the recipient's
 //! public key, which outsiders do not know.
 
+mod batch;
 mod inbound;
 mod introduction;
+
+pub use batch::Batch;
 
 use crate::replay::ReplayWindow;
 use crate::{DATAGRAM_MAX, Release, VERSION};
@@ -342,7 +346,7 @@ impl Endpoint {
     /// nothing for an unknown node.
     pub fn send(&mut self, now: Duration, to: NodeId, message: Vec<u8>) -> Vec<Vec<u8>> {
         assert!(
-            message.len() + 64 <= DATAGRAM_MAX,
+            message.len() <= crate::PLAINTEXT_MAX,
             "a message of {} bytes does not fit a datagram",
             message.len()
         );

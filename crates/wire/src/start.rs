@@ -1,6 +1,4 @@
 //! Start-up progress of a group, which lease clients exchange while an operator waits for a switchover.
-//!
-//! Older releases drop a datagram that contains these messages, so each is sent alone.
 
 use hotspare_core::Epoch;
 use hotspare_core::bytes::{Malformed, Reader, Writer};

@@ -8,14 +8,13 @@ use hotspare_core::NodeId;
 use hotspare_core::lease::Input;
 use hotspare_core::message::FromVoter;
 use hotspare_daemon::datagrams::UdpSockets;
-use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{clock, identity};
-use hotspare_wire::{Frame, FrameBody, StartMessage, decode, encode};
+use hotspare_wire::{Batch, Frame, FrameBody, StartMessage, decode};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How long queued datagrams may delay the timers and the output of an iteration.
-const DRAIN_TIME: Duration = Duration::from_millis(2);
+const DRAIN_TIME: Duration = Duration::from_millis(20);
 
 impl Daemon {
     /// Handles the datagrams that are already queued. An iteration takes time for every group, so one iteration for each
@@ -60,7 +59,7 @@ impl Daemon {
                 );
             }
         };
-        if frames.iter().all(Frame::uses_cluster_link) {
+        if frames.iter().any(Frame::uses_cluster_link) {
             routes.learn(now, from, source);
         }
         self.handle_frames(now, from, from_voter, frames, out);
@@ -139,7 +138,10 @@ impl Daemon {
                 FrameBody::Start(StartMessage::Query) => {
                     if let Some(start) = run.start_here(clock::now()) {
                         let body = FrameBody::Start(StartMessage::Progress(start));
-                        out.unbatched.push((from, Frame { group, body }));
+                        out.peers
+                            .entry(from)
+                            .or_default()
+                            .push(Frame { group, body });
                     }
                 }
                 FrameBody::Footprint(message) => {
@@ -151,61 +153,49 @@ impl Daemon {
         }
     }
 
-    pub(super) fn send(&mut self, out: Outgoing, socket: &mut UdpSockets) {
+    pub(super) fn send(&mut self, mut out: Outgoing, socket: &mut UdpSockets) {
         let now = uptime();
         self.to_voters.refresh();
         self.to_peers.refresh();
-        let mut send = |routes: &Routes, node, datagram: Vec<u8>| {
-            socket.send(&datagram, routes.get(&node).map_or(&[], Vec::as_slice));
-        };
 
-        let list = [Frame::voters(identity::voter_list(&self.config).digest())];
-        for (node, requests) in out.voters {
-            // Datagrams hold an even number of frames, so each pair stays together.
-            let mut frames: Vec<Frame> = requests
-                .into_iter()
+        let head = [Frame::voters(identity::voter_list(&self.config).digest())];
+        let voters = self.config.voter_ids();
+        for (node, links) in self.to_voters.iter() {
+            let requests = out.voters.remove(node).into_iter().flatten();
+            let mut messages: Vec<Frame> = requests
                 .flat_map(|frame| [self.groups[&frame.group].coverage.digest_frame(), frame])
                 .collect();
-            frames.extend(self.round_trips.request(now, node));
-            for chunk in frames.chunks(12) {
-                for datagram in self
-                    .voters
-                    .send(now, node, encode(&[&list[..], chunk].concat()))
-                {
-                    send(&self.to_voters, node, datagram);
-                }
+            if !messages.is_empty() {
+                messages.extend(self.round_trips.request(now, *node));
+            }
+
+            let mut reports = Vec::from_iter(out.voter_reports.get(node).into_iter().flatten());
+            if voters.contains(node) {
+                reports.extend(&out.reports);
+            }
+            let batch = Batch {
+                head: &head,
+                messages: &messages,
+                reports: &reports,
+            };
+            for datagram in self.voters.send_batch(now, *node, batch) {
+                socket.send(&datagram, links);
             }
         }
 
-        let unbatched = out
-            .unbatched
-            .into_iter()
-            .map(|(node, frame)| (node, vec![frame]));
-        for (node, frames) in out.peers.into_iter().chain(unbatched) {
-            for chunk in frames.chunks(6) {
-                for datagram in self.peers.send(now, node, encode(chunk)) {
-                    send(&self.to_peers, node, datagram);
-                }
-            }
-        }
-
-        for frame in out.reports {
-            let bytes = encode(&[frame]);
-            for node in self.config.voter_ids() {
-                if let Some(datagram) = self.voters.send_one_way(now, node, &bytes) {
-                    send(&self.to_voters, node, datagram);
-                }
-            }
-        }
-
-        for frame in out.candidates {
-            let candidates = &self.groups[&frame.group].config.candidates;
-            let bytes = encode(&[frame]);
-            for name in candidates.iter().filter(|name| **name != self.me.name) {
-                let node = NodeId::from_name(name);
-                if let Some(datagram) = self.peers.send_one_way(now, node, &bytes) {
-                    send(&self.to_peers, node, datagram);
-                }
+        for node in self.config.active_nodes().filter(|it| it.id != self.me.id) {
+            let own = out.peer_reports.get(&node.id).into_iter().flatten();
+            let common = out.candidates.iter().filter(|frame| {
+                let group = &self.groups[&frame.group].config;
+                group.candidates.contains(&node.name)
+            });
+            let batch = Batch {
+                head: &[],
+                messages: out.peers.get(&node.id).map_or(&[], Vec::as_slice),
+                reports: &Vec::from_iter(own.chain(common)),
+            };
+            for datagram in self.peers.send_batch(now, node.id, batch) {
+                socket.send(&datagram, &self.to_peers[&node.id]);
             }
         }
 

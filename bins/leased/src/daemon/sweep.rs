@@ -97,16 +97,17 @@ impl Daemon {
                     .candidates
                     .iter()
                     .any(|name| NodeId::from_name(name) == message.to);
-                let (endpoint, routes) = if is_candidate {
-                    (&mut self.peers, &self.to_peers)
+                let (endpoint, routes, reports) = if is_candidate {
+                    (&mut self.peers, &self.to_peers, &mut out.peer_reports)
                 } else {
-                    (&mut self.voters, &self.to_voters)
+                    (&mut self.voters, &self.to_voters, &mut out.voter_reports)
                 };
-                out.raw.extend(message.encrypt(
+                out.raw.extend(message.dispatch(
                     Duration::from_nanos(now.boot),
                     *group,
                     endpoint,
                     routes,
+                    reports,
                 ));
             }
         }
@@ -116,13 +117,10 @@ impl Daemon {
         for (group, run) in &mut self.groups {
             for node in run.poll_starts(&self.config, &self.me, now) {
                 let body = FrameBody::Start(StartMessage::Query);
-                out.unbatched.push((
-                    node,
-                    Frame {
-                        group: *group,
-                        body,
-                    },
-                ));
+                out.peers.entry(node).or_default().push(Frame {
+                    group: *group,
+                    body,
+                });
             }
         }
     }

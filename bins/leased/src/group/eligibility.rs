@@ -4,6 +4,7 @@ use super::GroupDriver;
 use super::data_change::DataChange;
 use super::gate_files::{maintenance, ungated};
 use super::peers::Peer;
+use super::report::REPEAT_INTERVAL;
 use crate::control::Caller;
 use crate::events::{Accounts, StopState};
 use crate::evidence::EvidenceCollector;
@@ -27,7 +28,6 @@ const ROLLOUT_GRACE: Duration = Duration::from_secs(10);
 /// How long the primary must keep serving after a standby unit failed, to rule out a common cause. Its own probes
 /// and restarts take several seconds to give up.
 const STANDBY_FAILURE_GRACE: Duration = Duration::from_secs(10);
-const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A peer's report is valid for this time plus one lease, so that it still applies during a failover.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
@@ -565,7 +565,7 @@ impl GroupDriver {
         };
 
         let is_current = |(at, sent): &(Timestamp, CandidateReport)| {
-            *sent == report && now.longest_since(*at) < REPEAT_INTERVAL
+            *sent == report && now.boot < at.next_turn(REPEAT_INTERVAL).boot
         };
         if self.eligibility.sent.as_ref().is_some_and(is_current) {
             return None;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Intervals for checking for changes and for repeating an unchanged report.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The facts whose change is reported at once.
 #[derive(PartialEq)]
@@ -73,7 +73,7 @@ impl GroupDriver {
         {
             return None;
         }
-        self.reported.next_check = now.plus(POLL_INTERVAL).boot;
+        self.reported.next_check = now.next_turn(POLL_INTERVAL).boot;
 
         let holds = |peer: &&PeerStatus| peer.holding.is_some();
         let last_seen = |peer: &PeerStatus| Some((peer.silent_for?, peer.node));
@@ -120,7 +120,7 @@ impl GroupDriver {
             return None;
         }
         self.reported.last = new;
-        self.reported.next_repeat = now.plus(REPEAT_INTERVAL).boot;
+        self.reported.next_repeat = now.next_turn(REPEAT_INTERVAL).boot;
 
         let failed = self
             .recovery

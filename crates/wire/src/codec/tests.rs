@@ -1,6 +1,7 @@
 //! Round trips of all messages.
 
 use super::*;
+use crate::encode;
 use hotspare_core::message::{FenceProof, LiveLease};
 use hotspare_core::{Ballot, Epoch, InSyncSet, Incarnation, LeaseRecord, NodeId, NodeSet};
 use proptest::prelude::*;

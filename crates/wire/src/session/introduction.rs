@@ -11,12 +11,15 @@ use std::time::Duration;
 const STEPS_PER_LEASE: u32 = 12;
 /// How long a peer's version is reported after its latest packet. It may have been upgraded since.
 const RELEASE_LIFETIME: Duration = Duration::from_secs(30);
+/// The feature bit for [`crate::bulk`].
+const READS_BULK: u8 = 1;
 
 /// The part of a handshake payload that follows the session index. Releases up to 0.3.0 omit it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Introduction {
     boot: Option<Boot>,
-    release: Option<Release>,
+    pub release: Option<Release>,
+    pub reads_bulk: bool,
 }
 
 impl Introduction {
@@ -24,6 +27,7 @@ impl Introduction {
         Introduction {
             boot: parse_boot(now, bytes),
             release: bytes.get(16..).and_then(Release::parse),
+            reads_bulk: bytes.get(22).is_some_and(|bits| bits & READS_BULK != 0),
         }
     }
 }
@@ -76,6 +80,7 @@ impl Endpoint {
             .into_iter()
             .chain(boot.flat_map(u64::to_be_bytes))
             .chain(release)
+            .chain(self.boot.map(|_| READS_BULK))
             .collect()
     }
 
