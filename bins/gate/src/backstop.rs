@@ -8,48 +8,87 @@ use crate::slice::Slice;
 use crate::systemd::unit_name;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Timestamp, Timetable};
+use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::{Priority, cgroup, clock, message_id};
 use hotspare_host::{files, paths};
 use hotspare_local::gate_files::{external_cgroups, file, open_file};
+use hotspare_local::page::PageReader;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use std::collections::BTreeMap;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 /// How long a gate that has just opened may go unnoticed.
 const SCAN_INTERVAL: Duration = Duration::from_millis(400);
 
+#[derive(Default)]
+struct OpenGate {
+    page: Option<PageReader>,
+    term: Option<LeaseTerm>,
+    grace: Option<Timestamp>,
+}
+
+impl OpenGate {
+    /// Kills the group if that is due. Otherwise returns when it may be, if the page is readable.
+    fn enforce(&mut self, group: &str, now: Timestamp) -> Option<u64> {
+        self.term = self.page.as_ref().and_then(PageReader::read).or(self.term);
+        let term = self.term?;
+
+        // The gate gets half a step to act first, also if the whole machine has been frozen.
+        let table = Timetable::new(term.lease);
+        let deadline = term.sent.plus(table.kill());
+        self.grace = now
+            .any_past(deadline)
+            .then(|| self.grace.unwrap_or(now.plus(table.step() / 2)));
+        if self.grace.take_if(|end| now.any_past(*end)).is_some() {
+            kill_group(group, &term);
+            return None;
+        }
+        Some(now.wake_before(self.grace.unwrap_or(deadline)))
+    }
+}
+
 pub fn run() -> ! {
     crate::lock_memory();
 
-    let mut gates: BTreeMap<String, (LeaseTerm, Option<Timestamp>)> = BTreeMap::new();
+    // Without these, the directory is scanned all the time.
+    let sources = Inotify::init(InitFlags::IN_NONBLOCK)
+        .ok()
+        .zip(Timer::new().ok());
+    let events = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MODIFY;
+    let mut watch = None;
+    let mut gates = BTreeMap::<String, OpenGate>::new();
     loop {
-        let mut previous = std::mem::take(&mut gates);
-        let mut pause = SCAN_INTERVAL;
-        let now = clock::now();
-        for name in files::names(paths::GATES) {
-            let Some(group) = name.strip_suffix(".open") else {
-                continue;
-            };
-            let (last, grace) = previous.remove(&name).unzip();
-            let page = crate::open_page(group).ok();
-            let Some(term) = page.and_then(|page| page.read()).or(last) else {
-                continue;
-            };
-
-            // The gate gets half a step to act first, also if the whole machine has been frozen.
-            let table = Timetable::new(term.lease);
-            let deadline = term.sent.plus(table.kill());
-            let grace = now
-                .any_past(deadline)
-                .then(|| grace.flatten().unwrap_or(now.plus(table.step() / 2)));
-            if grace.is_some_and(|end| now.any_past(end)) {
-                kill_group(group, &term);
-            } else {
-                let wake = now.wake_before(grace.unwrap_or(deadline));
-                pause = pause.min(Duration::from_nanos(wake.saturating_sub(now.boot)));
-                gates.insert(name, (term, grace));
-            }
+        let unchanged = sources.as_ref().filter(|(inotify, _)| {
+            let previous =
+                std::mem::replace(&mut watch, inotify.add_watch(paths::GATES, events).ok());
+            inotify.read_events().is_err() && watch.is_some() && watch == previous
+        });
+        if unchanged.is_none() || gates.values().any(|gate| gate.page.is_none()) {
+            let open = files::names(paths::GATES).filter_map(|name| {
+                let group = name.strip_suffix(".open")?;
+                let mut gate = gates.remove(group).unwrap_or_default();
+                gate.page = crate::open_page(group).ok();
+                Some((group.into(), gate))
+            });
+            gates = open.collect();
         }
-        std::thread::sleep(pause);
+
+        let now = clock::now();
+        let next_scan = now.plus(SCAN_INTERVAL).boot;
+        let wake = gates
+            .iter_mut()
+            .map(|(group, gate)| gate.enforce(group, now).unwrap_or(next_scan))
+            .fold(u64::MAX, u64::min);
+        match unchanged {
+            Some((inotify, timer)) if timer.set(wake).is_ok() => {
+                let mut ready =
+                    [inotify.as_fd(), timer.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+                let _ = poll(&mut ready, PollTimeout::NONE);
+            }
+            _ => clock::sleep_until(wake.min(next_scan)),
+        }
     }
 }
 

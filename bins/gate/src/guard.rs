@@ -24,7 +24,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 /// How often the page is polled between steps, mainly to feed the watchdog. The steps themselves have exact timers.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The poll interval after the lease client has restarted and can no longer notify the gate of an early release.
 const POLL_INTERVAL_DISCONNECTED: Duration = Duration::from_millis(250);
 /// How long killed processes may take to exit if the lease had already expired when the gate woke up.
@@ -321,13 +321,16 @@ impl Guard {
             .lease_client
             .as_ref()
             .map_or(self.wake.timer.as_fd(), AsFd::as_fd);
-        let ready = [
+        let mut ready = [
             self.wake.signals.as_fd(),
             self.wake.timer.as_fd(),
             lease_client,
         ]
         .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
-        let _ = poll(&mut { ready }, timeout);
+        if poll(&mut ready, timeout) == Ok(1) && ready[1].any() == Some(true) {
+            return None;
+        }
+
         self.wake
             .lease_client
             .take_if(|lease_client| !is_connected(lease_client));

@@ -40,6 +40,7 @@ fn monitor(args: args::Args) -> Result<Exit> {
         clock: Default::default(),
         disks: disks::DiskMonitor::new(Path::new("/sys")),
         network: Default::default(),
+        parsed: None,
     };
 
     loop {
@@ -111,12 +112,21 @@ struct Sampler {
     clock: machine::ClockMonitor,
     disks: disks::DiskMonitor,
     network: network::NetworkMonitor,
+    /// Parsing many groups takes longer than all checks.
+    parsed: Option<Config>,
 }
 
 impl Sampler {
     fn sample(&mut self) -> Vec<Finding> {
-        let config = node::config();
-        let here = config
+        let digest = hotspare_config::read(Path::new(hotspare_config::PATH))
+            .map(|text| hotspare_config::digest(&text));
+        let unchanged = self
+            .parsed
+            .take()
+            .filter(|it| digest.is_ok_and(|digest| digest == it.digest));
+        self.parsed = unchanged.or_else(node::config);
+        let here = self
+            .parsed
             .as_ref()
             .and_then(|config| Some((config, identity::this_node(config, None).ok()?)));
         let groups: Vec<&Group> = here

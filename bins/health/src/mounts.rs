@@ -7,6 +7,12 @@ use hotspare_node::node;
 use hotspare_units::mounts::with_devices;
 
 pub fn sample(groups: &[&Group]) -> Vec<Finding> {
+    let mut groups = groups.to_vec();
+    groups.retain(|group| !with_devices(group).is_empty());
+    if groups.is_empty() {
+        return Vec::new();
+    }
+
     let table = match MountTable::read() {
         Ok(table) => table,
         Err(failure) => {

@@ -130,7 +130,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
             expired = alarm.until(next_beat.boot) => {
                 expired.context(Exit::OsErr, "the timer failed")?;
                 let now = clock::now();
-                next_beat = now.plus(peers.interval());
+                next_beat = now.next_turn(peers.interval()); // the other daemons wake up then, too
                 changed = peers.tick(now);
                 routes.refresh();
                 for (node, link, beat) in peers.beats(now) {

@@ -70,13 +70,11 @@ impl AsyncTimer {
             self.set = boot;
         }
         loop {
-            let mut ready = self.expired.readable().await?;
-            let expired = self.timer.0.wait();
-            // A one-shot timer fires once, so no second read is needed to clear readiness.
-            ready.clear_ready();
-            match expired {
-                Err(nix::errno::Errno::EAGAIN) => {} // The timer was reset in the meantime.
-                expired => return Ok(expired?).inspect(|()| self.set = 0),
+            // Setting the timer resets it, so it is never read. An earlier deadline may have left it ready.
+            self.expired.readable().await?.clear_ready();
+            if crate::clock::now().boot >= boot {
+                self.set = 0;
+                return Ok(());
             }
         }
     }

@@ -112,6 +112,7 @@ fn queue() -> &'static SyncSender<WriterRequest> {
         };
         std::thread::Builder::new()
             .name("journal".into())
+            .stack_size(128 << 10) // each gate locks all of it into memory
             .spawn(write)
             .expect("a thread can be started");
         sender
