@@ -47,10 +47,10 @@ pub struct Daemon {
     round_trips: round_trips::RoundTrips,
     recoveries: crate::services::requests::RecoveryRequests,
     voter_problems: VoterProblems,
-    /// Earliest time of the next sweep over all groups.
-    next_sweep: u64,
-    /// Something may have changed since the last sweep.
-    sweep_pending: bool,
+    sweeps: sweep::Schedule,
+    files: crate::directory_watch::DirectoryWatch,
+    /// The groups for which this node is a stable primary.
+    primary: tokio::sync::watch::Sender<Vec<GroupId>>,
 }
 
 /// The output of one loop iteration, batched so that frames for one node share a datagram.
@@ -118,8 +118,9 @@ impl Daemon {
             round_trips: round_trips::RoundTrips::default(),
             recoveries: Default::default(),
             voter_problems: VoterProblems::default(),
-            next_sweep: 0,
-            sweep_pending: false,
+            sweeps: Default::default(),
+            files: Default::default(),
+            primary: Default::default(),
         };
         Ok((node, requests))
     }
@@ -154,6 +155,9 @@ impl Daemon {
         let mut actions = run.handle(&self.config, &self.me, clock::now(), input);
         if let Some(claimed) = run.claimed() {
             actions.extend(run.handle(&self.config, &self.me, clock::now(), claimed));
+        }
+        if run.has_changed() {
+            self.sweeps.note_change(clock::now());
         }
 
         for action in actions {

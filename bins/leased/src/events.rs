@@ -37,6 +37,15 @@ pub enum GroupEvent {
     Accounts(Accounts),
 }
 
+impl GroupEvent {
+    pub fn is_periodic(&self) -> bool {
+        matches!(
+            self,
+            Self::Start(_) | Self::Connections(_) | Self::Accounts(_)
+        )
+    }
+}
+
 /// The standby prerequisites that this node does not meet.
 #[derive(Default)]
 pub struct MissingPrerequisites {

@@ -51,6 +51,7 @@ use hotspare_host::paths;
 use hotspare_local::ControlReply;
 use hotspare_local::page::PageWriter;
 use hotspare_wire::{Frame, FrameBody};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::time::Instant;
 
@@ -71,11 +72,13 @@ pub struct GroupDriver {
     lease_term: Option<LeaseTerm>,
     /// Description of the last decision.
     why: String,
+    fingerprint: u64,
 
     // The use of the lease.
     guard: guard::Guard,
     requests: requests::PendingRequests,
     triggers: triggers::Triggers,
+    markers: gate_files::Markers,
     pub coverage: resources::Coverage,
 
     // Whether this node can be primary.
@@ -156,6 +159,8 @@ impl GroupDriver {
             guard: guard::Guard::new(lock),
             requests: Default::default(),
             triggers,
+            markers: Default::default(),
+            fingerprint: 0,
             coverage: resources::Coverage::new(group, running),
             readiness: Default::default(),
             fitness: fitness::Fitness::new(group.health_moves),
@@ -178,9 +183,32 @@ impl GroupDriver {
 
         run.set_out(Path::new(paths::OUT_FILE).exists());
         run.triggers.prepare();
+        run.read_files();
         run.update_stale();
         run.restart_if_regrouped(running);
         Ok(run)
+    }
+
+    pub fn read_files(&mut self) {
+        self.markers = gate_files::Markers::read(&self.config.name);
+        self.coverage.read_drop_in();
+    }
+
+    /// Returns whether more than the time has changed since the last call.
+    pub fn has_changed(&mut self) -> bool {
+        let status = self.lease.status();
+        let state = &mut DefaultHasher::new();
+        (status.phase as u8, status.epoch, status.role_up).hash(state);
+        (status.standby, status.expects, status.paused).hash(state);
+        status.live.map(|it| it.holder).hash(state);
+        status.data.map(|it| (it.counts, it.fit)).hash(state);
+        status.voters.iter().for_each(|it| it.answering.hash(state));
+        status
+            .peers
+            .iter()
+            .for_each(|it| (it.ready, it.holding).hash(state));
+        self.eligibility.observed().len().hash(state);
+        std::mem::replace(&mut self.fingerprint, state.finish()) != self.fingerprint
     }
 
     /// Returns the boot-clock time of the next tick.
@@ -212,13 +240,12 @@ impl GroupDriver {
         }
 
         // A gate sets the stale marker before it contacts this daemon, so timers and datagrams only need to check for
-        // its removal. On a primary, each of them is followed by a repeated claim.
-        let quiet = |input: &Input| match input {
-            Input::Claimed(_) => self.lease.is_claimed(),
-            _ => matches!(
+        // its removal.
+        let quiet = |input: &Input| {
+            matches!(
                 input,
                 Input::Tick | Input::Voter { .. } | Input::Peer { .. }
-            ),
+            )
         };
         if (self.readiness.is_stale() || !inputs.iter().all(quiet)) && self.update_stale() {
             inputs.retain(|input| !matches!(input, Input::Standby(_))); // computed from outdated state
@@ -404,7 +431,8 @@ impl GroupDriver {
         let term = self
             .lease_term
             .filter(|term| term.held && self.guard.is_attached())?;
-        Some(Input::Claimed(term.value.incarnation))
+        (self.config.is_lock() || !self.lease.is_claimed())
+            .then_some(Input::Claimed(term.value.incarnation))
     }
 
     pub fn switchover(

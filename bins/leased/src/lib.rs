@@ -14,6 +14,7 @@ mod args;
 mod background;
 mod control;
 mod daemon;
+mod directory_watch;
 mod events;
 mod evidence;
 mod fence_config;

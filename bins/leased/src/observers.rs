@@ -27,9 +27,16 @@ pub use watched::{Watched, WatchedGroup, required_units};
 
 use crate::background;
 use hotspare_config::Config;
+use hotspare_daemon::alarm::AsyncTimer;
+use hotspare_daemon::clock;
 use std::io;
 use std::path::Path;
 use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Fires at each whole second of the boot clock, so that all polls share one wake-up.
+static TICK: Notify = Notify::const_new();
 
 /// Why an observer has ended.
 pub enum Stopped {
@@ -46,6 +53,21 @@ impl From<zbus::Error> for Stopped {
 
 pub type Outcome<T = ()> = Result<T, Stopped>;
 
+async fn tick(mut alarm: AsyncTimer) -> io::Result<()> {
+    loop {
+        let next = clock::now().next_turn(Duration::from_secs(1));
+        alarm.until(next.boot).await?;
+        TICK.notify_waiters();
+    }
+}
+
+/// Waits for as many ticks as `interval` has seconds.
+async fn next_poll(interval: Duration) {
+    for _ in 0..interval.as_secs() {
+        TICK.notified().await;
+    }
+}
+
 /// Runs an observer that blocks. It sleeps with its thread, because the runtime's timers end with the main loop.
 fn spawn_thread(
     name: &str,
@@ -56,10 +78,9 @@ fn spawn_thread(
 }
 
 /// Starts the observers that need no input from the main loop. `config` was loaded from `file`.
-pub fn start(config: &Config, file: &Path, mut groups: Vec<Watched>) {
-    for group in groups.iter().filter(|group| !group.interfaces.is_empty()) {
-        tokio::spawn(carrier::observe(group.clone()));
-    }
+pub fn start(config: &Config, file: &Path, mut groups: Vec<Watched>) -> io::Result<()> {
+    tokio::spawn(tick(AsyncTimer::new()?));
+    tokio::spawn(carrier::observe(groups.clone()));
 
     // Without shared files, uids do not matter.
     let mut with_storage = groups.clone();
@@ -84,6 +105,7 @@ pub fn start(config: &Config, file: &Path, mut groups: Vec<Watched>) {
     {
         tracing::warn!("cannot start the thread that compares uids: {error}");
     }
+    Ok(())
 }
 
 #[cfg(test)]

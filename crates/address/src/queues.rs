@@ -30,7 +30,7 @@ impl std::fmt::Display for Port {
 }
 
 /// A listening TCP socket, or the UDP socket of a server.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Listener {
     pub port: Port,
     pub local: SocketAddr,

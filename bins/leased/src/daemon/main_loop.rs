@@ -7,8 +7,7 @@ use crate::control::{self, Call};
 use crate::events::GroupEvent;
 use crate::group::GroupDriver;
 use crate::observers::bus::{self, BusRequest};
-use crate::observers::connections::ConnectionTracker;
-use crate::observers::{self, Watched, WatchedGroup, stalls};
+use crate::observers::{self, Watched, WatchedGroup, connections, stalls};
 use hotspare_core::GroupId;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
@@ -23,8 +22,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;
 
-/// Longest time between two sweeps, in nanoseconds. It also keeps the watchdog fed.
-const MAX_SWEEP_INTERVAL_NS: u64 = 1_000_000_000;
 /// How long a handover may delay the daemon's shutdown.
 const LINGER: Duration = Duration::from_secs(2);
 
@@ -75,8 +72,12 @@ pub async fn serve(
         WatchedGroup::new(&node.config, &node.me, &run.config, events.clone()).into()
     };
     let watched: Vec<Watched> = node.groups.values().map(watch).collect();
-    let mut tracker = ConnectionTracker::start(watched.clone());
-    observers::start(&node.config, &args.config, watched.clone());
+    tokio::spawn(connections::observe(
+        watched.clone(),
+        node.primary.subscribe(),
+    ));
+    observers::start(&node.config, &args.config, watched.clone())
+        .context(Exit::OsErr, "cannot create a timer")?;
     let services = node.groups.values().map(|run| run.supervisor.subscribe());
     stalls::start(watched.iter().cloned().zip(services));
     tokio::spawn(bus::run(watched, requests));
@@ -120,7 +121,7 @@ pub async fn serve(
         };
 
         let mut out = Outgoing::default();
-        node.sweep_pending |= !matches!(event, Event::Datagram(..) | Event::Disk(_)); // for a datagram, its content decides
+        node.sweeps.is_pending |= matches!(event, Event::Call(_));
         let may_have_backlog = matches!(event, Event::Call(_)) || !observed.is_empty();
         match event {
             Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
@@ -128,6 +129,9 @@ pub async fn serve(
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
             Event::Observed(group, observed) => {
+                if !observed.is_periodic() {
+                    node.sweeps.note_change(clock::now());
+                }
                 let input = node
                     .groups
                     .get_mut(&group)
@@ -149,13 +153,6 @@ pub async fn serve(
             .context(Exit::OsErr, "the network socket failed")?;
         node.order_fencing();
         node.tick(&mut out);
-        tracker.set_groups(
-            node.groups
-                .iter()
-                .filter(|(_, run)| run.is_stable_primary())
-                .map(|(id, _)| *id)
-                .collect(),
-        );
         node.send_to_disks(&mut out, disks.as_mut());
         node.send(out, &mut socket);
         notify::ping_watchdog();
@@ -168,22 +165,10 @@ pub async fn serve(
 impl Daemon {
     /// Returns the boot-clock time at which the next timer or sweep is due.
     fn wake_at(&self) -> u64 {
-        let idle = if self.sweep_pending {
-            0
-        } else {
-            MAX_SWEEP_INTERVAL_NS
-        };
-        let checks = self
-            .groups
-            .values()
-            .filter_map(|run| run.outages.monitor.wake_at());
-        let sweep = checks
-            .fold(self.next_sweep + idle, u64::min)
-            .max(self.next_sweep);
         self.groups
             .values()
             .map(GroupDriver::wake_at)
-            .fold(sweep, u64::min)
+            .fold(self.sweeps.wake_at(), u64::min)
             .min(self.fencing.deadline())
     }
 

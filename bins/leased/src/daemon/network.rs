@@ -1,7 +1,6 @@
 //! Passes received datagrams to the groups, and sends the output of one loop iteration.
 
 use super::{Daemon, Outgoing};
-use crate::group::GroupDriver;
 use crate::time::uptime;
 use futures_util::FutureExt;
 use hotspare_core::NodeId;
@@ -84,17 +83,6 @@ impl Daemon {
                 continue;
             }
 
-            // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
-            let is_renewal = matches!(
-                body,
-                FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. })
-            );
-            self.sweep_pending |= !(is_renewal
-                && self
-                    .groups
-                    .get(&group)
-                    .is_some_and(GroupDriver::is_stable_primary));
-
             if from_voter && let FrameBody::Candidate(report) = body {
                 self.voter_problems
                     .record(from, clock::now(), report.reasons);
@@ -107,6 +95,7 @@ impl Daemon {
             match body {
                 FrameBody::Reachability(message) => {
                     run.outages.monitor.receive(now, from, message);
+                    self.flush_monitor(group, now, out);
                 }
                 FrameBody::FromVoter(message) if from_voter => {
                     let timetable = run.config.timetable;
@@ -127,6 +116,7 @@ impl Daemon {
 
                 FrameBody::Peer(message) => self.input(group, Input::Peer { from, message }, out),
                 FrameBody::Candidate(report) => {
+                    self.sweeps.is_pending |= run.peers.get(from) != Some(&report);
                     run.timers.merge(&report.timers);
                     run.peers.record(from, clock::now(), *report);
                     self.input(group, Input::Tick, out);

@@ -47,7 +47,10 @@ impl Daemon {
         use ControlRequest as Request;
 
         match request {
-            Request::Status => client.send(ControlReply::Status(Box::new(self.status()))),
+            Request::Status => {
+                self.read_files();
+                client.send(ControlReply::Status(Box::new(self.status())));
+            }
             Request::Listen => client.send(invalid(
                 "hotspare-leased does not stream; use `hotspare events --follow`",
             )),

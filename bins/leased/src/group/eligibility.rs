@@ -2,7 +2,6 @@
 
 use super::GroupDriver;
 use super::data_change::DataChange;
-use super::gate_files::{maintenance, ungated};
 use super::peers::Peer;
 use super::report::REPEAT_INTERVAL;
 use crate::control::Caller;
@@ -265,19 +264,22 @@ impl GroupDriver {
             );
         }
 
-        let name = &self.config.name;
+        let markers = &self.markers;
         let stopped = || {
             self.stopped_units()
                 .filter(|_| status.phase == PhaseName::Held)
         };
         for (cause, text) in [
-            (Cause::UnitStopped, maintenance(name).or_else(stopped)),
+            (
+                Cause::UnitStopped,
+                markers.maintenance.clone().or_else(stopped),
+            ),
             (
                 Cause::StartBlocked,
                 self.readiness.awaited_job().filter(|_| self.is_starting()),
             ),
-            (Cause::Ungated, ungated(name)),
-            (Cause::Strays, self.strays.problem(name)),
+            (Cause::Ungated, markers.ungated.clone()),
+            (Cause::Strays, self.strays.problem(markers.is_open)),
         ] {
             if let Some(text) = text {
                 add(cause, &text);

@@ -87,21 +87,25 @@ pub fn read_proof(group: &Group) -> Option<(Incarnation, GateOutcome)> {
     Some((decode_incarnation(&proof.incarnation_id)?, ended(proof.how)))
 }
 
-pub fn is_open(group: &str) -> bool {
-    file(group, "open").exists()
+/// The files that every report of a group depends on.
+#[derive(Default)]
+pub struct Markers {
+    pub is_open: bool,
+    /// The first problem that hotspare-reconcile.service has reported.
+    pub ungated: Option<String>,
+    /// Describes maintenance mode, if the group is in it on this node.
+    pub maintenance: Option<String>,
 }
 
-/// Returns the first problem that hotspare-reconcile.service has reported.
-pub fn ungated(group: &str) -> Option<String> {
-    files::read_or_empty(file(group, "ungated"))
-        .lines()
-        .next()
-        .map(str::to_owned)
-}
-
-/// Describes maintenance mode, if the group is in it on this node.
-pub fn maintenance(group: &str) -> Option<String> {
-    file(group, "maintenance")
-        .exists()
-        .then(|| format!("in storage maintenance mode (hotspare volume repair --done {group})"))
+impl Markers {
+    pub fn read(group: &str) -> Self {
+        let ungated = files::read_or_empty(file(group, "ungated"));
+        Self {
+            is_open: file(group, "open").exists(),
+            ungated: ungated.lines().next().map(str::to_owned),
+            maintenance: file(group, "maintenance").exists().then(|| {
+                format!("in storage maintenance mode (hotspare volume repair --done {group})")
+            }),
+        }
+    }
 }

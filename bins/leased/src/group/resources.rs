@@ -105,6 +105,7 @@ pub struct Coverage {
     configured: ResourceSet,
     /// The drop-in with the resources of the next gate.
     drop_in: String,
+    next: ResourceSet,
     /// The resources of the current or next gate, if they differ.
     in_use: Option<ResourceSet>,
     /// Requests that were sent earlier did not cover all of them.
@@ -132,6 +133,7 @@ impl Coverage {
         Self {
             group: group.id,
             drop_in: format!("{GENERATED}/{gate}.d/50-resources.conf"),
+            next: configured.clone(),
             predecessors: running.iter().filter(overlaps).cloned().collect(),
             in_use: in_use.filter(|in_use| *in_use != configured),
             configured,
@@ -190,9 +192,13 @@ impl Coverage {
         }
 
         // A handover keeps the old set, because the voters may refuse the new one.
-        if !has_gate && phase != PhaseName::HandingOver {
-            self.set_in_use(&self.configured | &read_resources(&self.drop_in));
+        if !has_gate && phase != PhaseName::HandingOver && *self.current() != self.next {
+            self.set_in_use(self.next.clone());
         }
+    }
+
+    pub fn read_drop_in(&mut self) {
+        self.next = &self.configured | &read_resources(&self.drop_in);
     }
 
     /// Returns the frame that must precede each of this group's frames to a voter.

@@ -1,6 +1,5 @@
 //! Decides when to stop and report units that run without the primary role.
 
-use super::gate_files::is_open;
 use super::{GroupDriver, file};
 use crate::events::Strays;
 use crate::messages::list;
@@ -116,9 +115,9 @@ impl StrayTracker {
     }
 
     /// Describes stray units for `status`.
-    pub fn problem(&self, group: &str) -> Option<String> {
+    pub fn problem(&self, is_open: bool) -> Option<String> {
         let running = &self.found.running;
-        if running.is_empty() || is_open(group) || self.has_just_ended(clock::now()) {
+        if running.is_empty() || is_open || self.has_just_ended(clock::now()) {
             return None;
         }
         let so = if self.had_primary {
@@ -149,7 +148,7 @@ impl GroupDriver {
     /// Returns whether the privileged cleanup must run now.
     pub fn has_strays(&mut self, now: Timestamp) -> bool {
         let had_primary = self.strays.ever_had_primary(&self.config, &self.lease);
-        let open = is_open(&self.config.name);
+        let open = self.markers.is_open;
         self.strays.note_gate(open, now);
         if self.strays.found.is_empty() || self.coverage.has_predecessor() {
             return false;

@@ -13,20 +13,24 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DEBOUNCE_POLLS: usize = 4;
 
 /// Reports the interfaces without carrier until the main loop exits.
-pub async fn observe(group: Watched) -> Outcome {
+pub async fn observe(groups: Vec<Watched>) -> Outcome {
+    let interfaces = BTreeSet::from_iter(groups.iter().flat_map(|it| it.interfaces.clone()));
     let mut history = CarrierHistory::default();
     let mut reported = BTreeSet::new();
     loop {
-        let down = group
-            .interfaces
+        let down = interfaces
             .iter()
             .filter(|name| Link::query(name).is_ok_and(|link| !link.carrier));
         let down = history.record(down.cloned().collect());
         if down != reported {
-            reported.clone_from(&down);
-            group.report(GroupEvent::NoCarrier(down)).await?;
+            for group in &groups {
+                group
+                    .report(GroupEvent::NoCarrier(&down & &group.interfaces))
+                    .await?;
+            }
+            reported = down;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        super::next_poll(POLL_INTERVAL).await;
     }
 }
 

@@ -8,11 +8,12 @@ use hotspare_daemon::clock;
 use hotspare_wire::connections::split_into_ranges;
 use hotspare_wire::{Connection, ConnectionRange};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader};
 use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Minimum scan interval. A scan takes about 2 ms plus 1 ms per thousand connections; the interval grows to keep
 /// scanning below 1 % of a CPU.
@@ -25,106 +26,81 @@ const BURST: usize = 16;
 /// Everything is announced again within this many scans, to recover from packet loss and restarts.
 const REPEAT_SCANS: usize = 10;
 
-const CONSEQUENCE: &str = "client connections will not be reset after a failover";
-
-/// Handle to the thread that scans connections.
-pub struct ConnectionTracker {
-    primary: BTreeSet<GroupId>,
-    sender: Sender<BTreeSet<GroupId>>,
-}
-
-impl ConnectionTracker {
-    /// Starts the scanning thread, which exits with the main loop.
-    pub fn start(mut groups: Vec<Watched>) -> Self {
-        groups.retain(|group| {
-            !group.config.addresses.is_empty() && group.config.candidates.len() > 1
-        });
-        let (sender, primary) = channel();
-        if let Err(error) = super::spawn_thread("connections", observe(groups, primary)) {
-            tracing::warn!("cannot start the connection tracking thread: {error}; {CONSEQUENCE}");
-        }
-        Self {
-            primary: BTreeSet::new(),
-            sender,
-        }
-    }
-
-    /// Sets the groups to scan. Groups that are handing over are excluded: if the network has failed, their clients may
-    /// not notice connections that close during the stop.
-    pub fn set_groups(&mut self, primary: BTreeSet<GroupId>) {
-        if primary != self.primary {
-            self.primary.clone_from(&primary);
-            let _ = self.sender.send(primary); // there may be no thread
-        }
-    }
-}
-
-/// Lists the client connections of the groups that are primary here, and reports what to announce. It blocks.
-async fn observe(groups: Vec<Watched>, changes: Receiver<BTreeSet<GroupId>>) -> Outcome {
-    let mut scanner = Scanner::default();
-    let mut pause = POLL_INTERVAL;
+/// Lists the client connections of the `primary` groups, and reports what to announce.
+///
+/// Groups that are handing over are excluded: if the network has failed, their clients may not notice connections that
+/// close during the stop.
+pub async fn observe(mut groups: Vec<Watched>, primary: watch::Receiver<Vec<GroupId>>) -> Outcome {
+    groups.retain(|group| !group.config.addresses.is_empty() && group.config.candidates.len() > 1);
+    let mut scanner = Scanner {
+        ips: groups.iter().flat_map(addresses).collect(),
+        ..Scanner::default()
+    };
+    let mut announced = BTreeMap::<GroupId, AnnouncedConnections>::new();
     loop {
-        let change = if scanner.groups.is_empty() {
-            changes.recv().map_err(Into::into)
-        } else {
-            changes.recv_timeout(pause)
-        };
-        match change {
-            Ok(primary) => {
-                scanner.announced.retain(|id, _| primary.contains(id));
-                scanner.groups.clone_from(&groups);
-                scanner
-                    .groups
-                    .retain(|group| primary.contains(&group.config.id));
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                let began = clock::thread_cpu_time();
-                scanner.scan().await?;
-                pause = POLL_INTERVAL.max((clock::thread_cpu_time() - began) * SHARE);
-            }
-            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        super::next_poll(POLL_INTERVAL.max(std::mem::take(&mut scanner.cpu_time) * SHARE)).await;
+        let mut groups = groups.clone();
+        groups.retain(|group| primary.borrow().contains(&group.config.id));
+        announced.retain(|id, _| primary.borrow().contains(id));
+        if !groups.is_empty() {
+            scanner.scan();
         }
-    }
-}
 
-/// The groups that are primary here, and what they have announced.
-#[derive(Default)]
-struct Scanner {
-    groups: Vec<Watched>,
-    announced: BTreeMap<GroupId, AnnouncedConnections>,
-    failed: bool,
-}
-
-impl Scanner {
-    async fn scan(&mut self) -> Outcome {
-        let ips: Vec<IpAddr> = self.groups.iter().flat_map(addresses).collect();
-        let found = match hotspare_address::connections(&ips) {
-            Ok(found) => found,
-            Err(error) => {
-                if !std::mem::replace(&mut self.failed, true) {
-                    tracing::warn!("cannot list TCP connections: {error}; {CONSEQUENCE}");
-                }
-                return Ok(());
-            }
-        };
-
-        for group in &self.groups {
-            let own = found
+        for group in groups {
+            let own = scanner
+                .found
                 .iter()
-                .filter(|(local, _)| addresses(group).any(|ip| ip == local.ip()))
+                .filter(|(local, _)| addresses(&group).any(|ip| ip == local.ip()))
                 .copied()
                 .collect();
-            let updates = self
-                .announced
-                .entry(group.config.id)
-                .or_default()
-                .updates(own);
+            let updates = announced.entry(group.config.id).or_default().updates(own);
             if !updates.is_empty() {
                 group.report(GroupEvent::Connections(updates)).await?;
             }
         }
-        Ok(())
     }
+}
+
+/// The last list of the connections to some addresses.
+#[derive(Default)]
+struct Scanner {
+    ips: Vec<IpAddr>,
+    found: Vec<Connection>,
+    counters: Option<String>,
+    cpu_time: Duration,
+    failed: bool,
+}
+
+impl Scanner {
+    /// Updates the list if a connection has been opened or closed.
+    fn scan(&mut self) {
+        let counters = tcp_counters();
+        if counters.is_some() && counters == self.counters {
+            return;
+        }
+
+        let began = clock::thread_cpu_time();
+        match hotspare_address::connections(&self.ips) {
+            Ok(found) => {
+                self.found = found;
+                self.counters = counters;
+            }
+            Err(_) if std::mem::replace(&mut self.failed, true) => {}
+            Err(error) => tracing::warn!(
+                "cannot list TCP connections: {error}; client connections will not be reset after a failover"
+            ),
+        }
+        self.cpu_time = clock::thread_cpu_time() - began;
+    }
+}
+
+/// Returns the kernel's counters from `ActiveOpens` to `CurrEstab`, which include IPv6.
+fn tcp_counters() -> Option<String> {
+    let mut lines = BufReader::new(std::fs::File::open("/proc/net/snmp").ok()?)
+        .lines()
+        .map_while(Result::ok);
+    lines.find(|line| line.starts_with("Tcp:"))?;
+    Some(lines.next()?.split_inclusive(' ').skip(5).take(5).collect())
 }
 
 fn addresses(group: &Watched) -> impl Iterator<Item = IpAddr> {
@@ -146,6 +122,10 @@ struct AnnouncedConnections {
 impl AnnouncedConnections {
     /// Selects the ranges to announce. Closed connections are withdrawn lazily, because resetting them is harmless.
     fn updates(&mut self, found: BTreeSet<Connection>) -> Vec<ConnectionRange> {
+        if found.is_empty() && self.known.is_empty() {
+            return Vec::new();
+        }
+
         let found: Vec<Connection> = found.into_iter().take(MAX_CONNECTIONS).collect();
         let all = split_into_ranges(&found);
         let mut again = all.len().div_ceil(REPEAT_SCANS);
@@ -215,6 +195,22 @@ mod tests {
     }
 
     #[test]
+    fn finds_a_connection_that_has_replaced_another() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let local = server.local_addr().unwrap();
+        let mut scanner = Scanner {
+            ips: vec![local.ip()],
+            ..Scanner::default()
+        };
+        for _ in 0..3 {
+            let _client = std::net::TcpStream::connect(local).unwrap();
+            let (_accepted, remote) = server.accept().unwrap();
+            scanner.scan();
+            assert!(scanner.counters.is_some() && scanner.found.contains(&(local, remote)));
+        }
+    }
+
+    #[test]
     fn announces_new_connections_at_once_and_withdraws_closed_ones() {
         let mut announced = AnnouncedConnections::default();
         let mut last_seen = PeerConnections::default();
@@ -229,6 +225,7 @@ mod tests {
         for few in [of([1, 3]), of([2, 3]), of([])] {
             assert_eq!((scan(&few, &mut last_seen), &last_seen.0), (1, &few));
         }
+        assert_eq!(scan(&of([]), &mut last_seen), 0);
         let many = of(1..=400);
         assert_eq!((scan(&many, &mut last_seen), &last_seen.0), (8, &many));
         assert_eq!(

@@ -1,6 +1,7 @@
 //! Forwards the findings of hotspare-health.service and of the start check to each group.
 
 use super::{Outcome, Watched};
+use crate::directory_watch::DirectoryWatch;
 use crate::events::{GroupEvent, NodeHealth};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_host::paths;
@@ -103,17 +104,22 @@ impl MonitorFile<'_> {
 pub async fn observe(groups: Vec<Watched>) -> Outcome {
     let mut reported = vec![NodeHealth::default(); groups.len()];
     let mut file = MonitorFile::new(Path::new(paths::FINDINGS_FILE), Instant::now());
+    let mut results = DirectoryWatch::default();
     loop {
         let now = Instant::now();
         file.poll(now);
+        let has_changed = results.has_changed(&[paths::GATES, paths::GATE_STATE]);
         for (group, last) in groups.iter().zip(&mut reported) {
             let name = &group.config.name;
-            // The check writes its marker after its findings, so they are read in the opposite order.
-            let is_unchecked = !is_checked(name);
-            let health = NodeHealth {
-                is_unchecked,
-                start_problem: start_problem(name),
-                ..file.health(name, now, start_findings)
+            let health = if has_changed || last.is_unchecked || last.start_problem.is_some() {
+                // The check writes its marker after its findings, so they are read in the opposite order.
+                NodeHealth {
+                    is_unchecked: !is_checked(name),
+                    start_problem: start_problem(name),
+                    ..file.health(name, now, start_findings)
+                }
+            } else {
+                file.health(name, now, |_| Vec::new())
             };
 
             if *last != health {
@@ -122,13 +128,11 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
             }
         }
 
-        let is_booting = reported.iter().any(|health| health.is_unchecked);
-        tokio::time::sleep(if is_booting {
-            BOOT_POLL_INTERVAL
+        if reported.iter().any(|health| health.is_unchecked) {
+            tokio::time::sleep(BOOT_POLL_INTERVAL).await;
         } else {
-            POLL_INTERVAL
-        })
-        .await;
+            super::next_poll(POLL_INTERVAL).await;
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use super::{Outcome, Watched};
 use crate::events::GroupEvent;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::heartbeat::Health;
+use hotspare_daemon::clock;
 use hotspare_local::status::links::{self, HEAVY_LOSS_PERCENT, LinkQuality, LinkStatus};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ const REASONS_MAX: usize = 2;
 pub async fn observe(groups: Vec<Watched>, voters: Vec<String>) -> Outcome {
     let mut reported = vec![Vec::new(); groups.len()];
     while !groups.is_empty() {
-        std::thread::sleep(POLL_INTERVAL);
+        clock::sleep_until(clock::now().next_turn(POLL_INTERVAL).boot);
         // Heartbeats are optional, and `hotspare status` reports a daemon that does not reply.
         let links = links::query(POLL_INTERVAL).unwrap_or_default();
         for (group, last) in groups.iter().zip(&mut reported) {

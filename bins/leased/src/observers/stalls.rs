@@ -1,4 +1,4 @@
-//! Samples the sockets and cgroups of the services that run on this node, on a thread of its own.
+//! Samples the sockets and cgroups of the services that run on this node.
 
 use super::{Outcome, Watched};
 use crate::events::GroupEvent;
@@ -105,21 +105,21 @@ struct ScannedGroup {
 }
 
 impl ScannedGroup {
-    /// Scans the services. The first group that needs the `listeners` reads them.
-    fn scan(
-        &mut self,
-        listeners: &mut Option<io::Result<Vec<Listener>>>,
-    ) -> Result<Vec<Stall>, String> {
-        let services = self.services.borrow().clone();
+    /// Returns whether only a change of the listeners could show a stall, because systemd watches all processes.
+    fn is_quiet(&self) -> bool {
+        let services = self.services.borrow();
+        let is_watched = |it: &Service| it.main_pid != 0 && !it.remains_active;
+        !services.has_changed() && services.iter().all(is_watched)
+    }
+
+    fn scan(&mut self, listeners: &Result<Vec<Listener>, String>) -> Result<Vec<Stall>, String> {
+        let services = self.services.borrow_and_update().clone();
         // Containers and guests run in scopes beside the oneshot that started them, which is taken to be the last one.
         let launcher = services.iter().find(|service| service.remains_active);
         let mut stalls = Vec::new();
 
         for service in &services {
-            let listeners = listeners
-                .get_or_insert_with(queues::listeners)
-                .as_ref()
-                .map_err(io::Error::to_string)?;
+            let listeners = listeners.as_ref()?;
             let mut cgroups = vec![service.cgroup.clone()];
             if let Some(slice) = service
                 .cgroup
@@ -153,11 +153,20 @@ impl ScannedGroup {
 }
 
 async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
+    let mut listeners = Ok(Vec::new());
     loop {
-        std::thread::sleep(SCAN_INTERVAL);
-        let mut listeners = None;
+        super::next_poll(SCAN_INTERVAL).await;
+        let previous = std::mem::replace(&mut listeners, Ok(Vec::new()));
+        if groups.iter().any(|it| !it.services.borrow().is_empty()) {
+            listeners = queues::listeners().map_err(|error| error.to_string());
+        }
+        let is_idle = listeners == previous && listeners.iter().flatten().all(|it| it.queued == 0);
+
         for group in &mut groups {
-            let stalls = group.scan(&mut listeners);
+            if is_idle && group.is_quiet() {
+                continue;
+            }
+            let stalls = group.scan(&listeners);
             // A stall is repeated, so that the main loop wakes up to time it.
             if stalls != group.reported || stalls.as_ref().is_ok_and(|stalls| !stalls.is_empty()) {
                 group.reported = stalls.clone();
@@ -167,7 +176,7 @@ async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
     }
 }
 
-/// Starts the thread that scans the given services of each group.
+/// Starts to scan the given services of each group.
 pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<Vec<Service>>)>) {
     let groups = groups.map(|(watched, services)| ScannedGroup {
         watched,
@@ -175,7 +184,5 @@ pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<Vec<Service>
         progress: BTreeMap::new(),
         reported: Ok(Vec::new()),
     });
-    if let Err(error) = super::spawn_thread("services", observe(groups.collect())) {
-        tracing::warn!("cannot start the thread that detects hung services: {error}");
-    }
+    tokio::spawn(observe(groups.collect()));
 }

@@ -67,7 +67,7 @@ pub async fn observe(manager: Manager, group: Watched) -> Outcome {
         tokio::select! {
             change = subscription.next() => drop(change?),
             () = tokio::time::sleep(RETRY_INTERVAL), if needs_polling => {}
-            () = interfaces_changed(&interfaces, &group.interfaces) => {}
+            () = interfaces_changed(&interfaces, &group.interfaces), if !group.interfaces.is_empty() => {}
         }
     }
 }
@@ -84,7 +84,7 @@ fn missing(interfaces: &BTreeSet<String>) -> Vec<String> {
 /// Polls until the set of missing interfaces differs from `before`.
 async fn interfaces_changed(before: &[String], all: &BTreeSet<String>) {
     while missing(all) == before {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        super::next_poll(POLL_INTERVAL).await;
     }
 }
 

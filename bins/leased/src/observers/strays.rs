@@ -128,14 +128,15 @@ async fn scan(manager: &Manager, group: &WatchedGroup) -> Outcome<Strays> {
             .collect(),
         ..Strays::default()
     };
-    for unit in systemd::states(manager, &all).await? {
+    let states = systemd::states(manager, &all).await?;
+    for unit in &states {
         match unit.active_state.as_str() {
             "inactive" | "failed" => continue,
             "activating" => found.starting.insert(unit.name.clone()),
             "deactivating" => found.stopping.insert(unit.name.clone()),
             _ => found.stopped.remove(&unit.name),
         };
-        found.running.insert(unit.name);
+        found.running.insert(unit.name.clone());
     }
     found.running.extend(
         hotspare_local::strays::units_in(&within)
@@ -145,18 +146,21 @@ async fn scan(manager: &Manager, group: &WatchedGroup) -> Outcome<Strays> {
         .stopped
         .extend(failed_members(manager, &dependencies).await?);
 
-    for name in all.iter().filter(|unit| unit.ends_with(".service")) {
-        let service = service_at(manager, manager.load_unit(name).await?).await?;
+    for unit in states
+        .into_iter()
+        .filter(|it| it.name.ends_with(".service"))
+    {
+        let service = service_at(manager, unit.path).await?;
         let directory = cgroup::unit_directory(&service.control_group().await?)
             .filter(|directory| cgroup::populated(directory));
         let moved = directory
             .as_ref()
             .is_some_and(|directory| !directory.starts_with(&within));
         if moved || service.slice().await? != slice {
-            found.outside.insert(name.clone());
+            found.outside.insert(unit.name.clone());
         }
         if directory.is_some() {
-            found.running.insert(name.clone());
+            found.running.insert(unit.name);
         }
     }
     Ok(found)

@@ -4,6 +4,7 @@
 //! units can only be regenerated while the file has the active settings.
 
 use super::{Outcome, Watched};
+use crate::directory_watch::DirectoryWatch;
 use crate::events::GroupEvent;
 use hotspare_core::GroupId;
 use hotspare_host::paths;
@@ -76,7 +77,14 @@ pub async fn observe(groups: Vec<Watched>, file: PathBuf, active: u64, settings:
     let mut outdated = OutdatedUnits::default();
     // The digests of the texts that are known to have the active settings.
     let mut equivalent = BTreeSet::from([format!("{active:016x}")]);
+    let mut files = DirectoryWatch::default();
     loop {
+        while outdated.seen.is_empty()
+            && !files.has_changed(&[paths::UNIT_SOURCES, paths::GATES, paths::STALE])
+        {
+            super::next_poll(POLL_INTERVAL).await;
+        }
+
         let is_outdated = |name: &str| {
             equivalent
                 .iter()
@@ -108,7 +116,7 @@ pub async fn observe(groups: Vec<Watched>, file: PathBuf, active: u64, settings:
         {
             tracing::error!("cannot trigger hotspare-refresh.service: {error}");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        super::next_poll(POLL_INTERVAL).await;
     }
 }
 
