@@ -18,6 +18,8 @@ pub fn run(group: &str) -> Result<Exit> {
     let mut mode = "fail";
     let mut pause = POLL_INTERVAL_MIN;
     loop {
+        // systemd runs no job while a request is pending, so many groups that polled at once would never get a role.
+        let turn = crate::seal::lock("hotspare.slice");
         let roles = query_units(&targets)?;
         if roles.iter().any(|role| role.active) {
             notify::ready("the node has a role");
@@ -34,6 +36,7 @@ pub fn run(group: &str) -> Result<Exit> {
             mode = "replace";
         }
 
+        drop(turn);
         notify::ready("waiting for a role");
         std::thread::sleep(pause);
         pause = POLL_INTERVAL_MAX.min(pause * 2);

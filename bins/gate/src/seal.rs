@@ -50,8 +50,8 @@ pub fn reserve_service_cgroups(slice: &str) {
     }
 }
 
-/// Serialises the processes that lift the seal. Only root can open this file, so no user can hold the lock.
-fn lock(slice: &str) -> io::Result<fs::File> {
+/// Takes the lock of a slice. Only root can open this file, so no user can hold the lock.
+pub fn lock(slice: &str) -> io::Result<fs::File> {
     let file = fs::File::options()
         .write(true)
         .open(cgroup::slice_directory(slice).join("cgroup.kill"))?;

@@ -30,7 +30,9 @@ fn own_procs() -> Option<File> {
 /// Waits until `answer` is readable, or returns the reason if a signal arrives. Meanwhile the process repeatedly migrates
 /// itself into its own cgroup, if it has one.
 pub fn wait(answer: &impl AsFd, signals: &SignalFd) -> Option<StopReason> {
-    let mut procs = own_procs();
+    // One gate is enough, and each migration blocks every fork on the machine.
+    let turn = File::open(hotspare_daemon::cgroup::slice_directory("hotspare.slice"));
+    let mut procs = own_procs().filter(|_| turn.as_ref().is_ok_and(|it| it.try_lock().is_ok()));
     let pause = if procs.is_some() {
         PollTimeout::from(INTERVAL_MS)
     } else {

@@ -104,6 +104,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
         signal(SignalKind::terminate()).context(Exit::OsErr, "cannot handle signals")?;
     let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
     let mut next_beat = clock::now();
+    let mut is_published = true;
     notify::ready("listening");
 
     loop {
@@ -144,6 +145,12 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 }
                 disk_link.beat(|| peers.disk_beat(me.id, boot), now);
                 notify::ping_watchdog();
+
+                // This covers all peers, so doing it for each change would take quadratic time.
+                if !is_published || !changed.is_empty() {
+                    notify::status(&peers.summary());
+                    is_published = bus.try_send(peers.bus_objects()).is_ok();
+                }
             }
             Some(found) = disk_link.read() => {
                 let now = clock::now();
@@ -156,12 +163,9 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
             _ = terminate.recv() => return Ok(Exit::Done),
         }
 
-        if !changed.is_empty() {
-            for event in changed {
-                let _ = events.send(json!(event).to_string()); // Fails only if there are no listeners.
-            }
-            notify::status(&peers.summary());
-            let _ = bus.try_send(peers.bus_objects());
+        for event in changed {
+            is_published = false;
+            let _ = events.send(json!(event).to_string()); // Fails only if there are no listeners.
         }
     }
 }

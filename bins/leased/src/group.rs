@@ -170,7 +170,7 @@ impl GroupDriver {
             replicas: VolumeClients::new(group),
             replica_unit: replica_unit::ReplicaUnit::new(config, group),
             eligibility: Default::default(),
-            strays: strays::StrayTracker::new(group, resumed),
+            strays: strays::StrayTracker::new(group, resumed, running),
             starts: Default::default(),
             recovery: recovery::FailureTracker::new(config),
             addresses: Default::default(),

@@ -19,7 +19,8 @@ use std::time::SystemTime;
 /// A group whose gate was open when this daemon started. It may have left the configuration.
 #[derive(Clone)]
 pub struct RunningGroup {
-    name: String,
+    pub name: String,
+    pub units: Vec<String>,
     /// When its gate saved the configuration, which identifies the lease term.
     started: SystemTime,
     resources: ResourceSet,
@@ -41,6 +42,7 @@ impl RunningGroup {
                 });
             let (moved, saved) = saved.as_ref().ok()?;
             Some(Self {
+                units: crate::observers::required_units(saved.group(&name)?),
                 started: start_time(&name)?,
                 resources: saved.group(&name)?.resources(),
                 moved: moved

@@ -42,10 +42,9 @@ pub struct StrayTracker {
 
 impl StrayTracker {
     /// Creates the tracker. `resumed` is the epoch that this node held before the daemon restarted.
-    pub fn new(group: &Group, resumed: Option<Epoch>) -> Self {
+    pub fn new(group: &Group, resumed: Option<Epoch>, running: &[super::RunningGroup]) -> Self {
         let deferred = resumed.and_then(|epoch| {
-            let started_with = hotspare_config::load(&file(&group.name, "kdl")).ok()?;
-            let started = required_units(started_with.group(&group.name)?);
+            let started = &running.iter().find(|it| it.name == group.name)?.units;
             Some((
                 epoch,
                 required_units(group)

@@ -120,6 +120,9 @@ async fn connected(
         left: UNITS_PER_CONNECTION,
     };
     let mut followers = JoinSet::new();
+    if watched.iter().any(|group| !group.config.is_lock()) {
+        followers.spawn(strays::reconcile_after_reloads(manager.clone()));
+    }
     let interval = strays::idle_interval(u32::try_from(watched.len()).expect("few"));
     for group in watched {
         start_observers(group, interval, &mut pool, &mut followers).await?;

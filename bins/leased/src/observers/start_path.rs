@@ -24,7 +24,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A job that has been queued for this long blocks the units that are ordered after it.
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
 const BOOT_TARGET: &str = "multi-user.target";
-const BOOT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const START_CHECK_TIMER: &str = "hotspare-doctor.timer";
 const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
 
@@ -352,9 +351,6 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
     let mut subscription = Subscription::new(&manager).await?;
     let mut graph = StartGraph::default();
     let mut start_check = StartCheck::default();
-    if group.units.is_empty() {
-        request_reconcile(); // otherwise, the search for strays does
-    }
 
     let mut problem = None; // systemd has just accepted the subscription
     let mut next_poll = Instant::now();
@@ -384,7 +380,7 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
             is_booting,
         };
         if is_booting {
-            next_poll = Instant::now() + BOOT_POLL_INTERVAL;
+            next_poll = Instant::now() + interval / 20;
         }
         group.report(GroupEvent::Start(evidence)).await?;
 

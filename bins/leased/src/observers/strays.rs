@@ -44,7 +44,6 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
     for name in &group.units {
         subscription.watch(&manager, name).await?;
     }
-    request_reconcile();
 
     let mut before = Strays::default();
     let mut reported = Strays::default();
@@ -71,10 +70,17 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
                 .await
                 .is_ok_and(|state| state == "active" || state == "reloading");
             group.report(GroupEvent::UnitState { unit, active }).await?;
-        } else {
-            request_reconcile();
         }
         tokio::time::sleep(SETTLE_TIME).await;
+    }
+}
+
+/// Requests one reconciliation for all groups, now and after each reload.
+pub async fn reconcile_after_reloads(manager: Manager) -> Outcome {
+    let mut subscription = Subscription::new(&manager).await?;
+    loop {
+        request_reconcile();
+        while !matches!(subscription.next().await?, Change::Reloaded) {}
     }
 }
 
