@@ -10,7 +10,7 @@ use hotspare_core::message::VoterMessage;
 use hotspare_core::probation::Probation;
 use hotspare_core::startup::{Started, Startup, VoterSetup, VoterState};
 use hotspare_core::timetable::LEASE_MAX;
-use hotspare_core::voter::{Register, VolatileState, VoterCommand};
+use hotspare_core::voter::{Register, VoterCommand};
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::{Priority, clock, identity, message_id, record};
 use hotspare_host::prelude::*;
@@ -373,6 +373,7 @@ fn store_failure(error: RegisterError) -> Failure {
 mod tests {
     use super::*;
     use hotspare_core::message::{FromVoter, ToVoter};
+    use hotspare_core::voter::VolatileState;
     use hotspare_core::{Ballot, Epoch, Incarnation, LeaseRecord, Timetable};
 
     fn start(config: &Config, me: &Node, group: &Group, directory: &Path, boot: u64) -> GroupVoter {
