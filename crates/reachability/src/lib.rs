@@ -117,6 +117,8 @@ pub struct Monitor<N = HostNetwork> {
     interval: Duration,
     round: u64,
     next_round: Duration,
+    /// The pair of intervals on the clock in which the observation was last repeated.
+    repeated: u128,
     role: Role,
     /// The running primary, and the round in which it last confirmed that.
     primary: Option<(NodeId, u64)>,
@@ -191,6 +193,7 @@ impl<N: Network> Monitor<N> {
             interval: INTERVAL * items.div_ceil(ITEMS_PER_INTERVAL).clamp(1, 4) as u32,
             round: 0,
             next_round: Duration::ZERO,
+            repeated: u128::MAX,
             role: Role::Observer,
             primary: None,
             primary_serving: false,
@@ -285,7 +288,9 @@ impl<N: Network> Monitor<N> {
         }
         self.start_checks(now, primary);
         let is_observer = self.targets.iter().any(|target| target.source.is_some());
-        let to_all = changed || self.round.is_multiple_of(2);
+        // Repeats fall on whole seconds, where they share datagrams with the reports.
+        let pair = now.as_millis() / (2 * self.interval).as_millis();
+        let to_all = std::mem::replace(&mut self.repeated, pair) != pair || changed;
         if primary == self.me || changed || (is_observer && to_all) {
             self.broadcast(now, to_all);
         }

@@ -116,10 +116,13 @@ impl Daemon {
 
                 FrameBody::Peer(message) => self.input(group, Input::Peer { from, message }, out),
                 FrameBody::Candidate(report) => {
-                    self.sweeps.is_pending |= run.peers.get(from) != Some(&report);
+                    let has_changed = run.peers.get(from) != Some(&report);
                     run.timers.merge(&report.timers);
                     run.peers.record(from, clock::now(), *report);
-                    self.input(group, Input::Tick, out);
+                    if has_changed {
+                        self.sweeps.is_pending = true;
+                        self.input(group, Input::Tick, out);
+                    }
                 }
                 FrameBody::Start(StartMessage::Progress(start)) => {
                     run.starts
