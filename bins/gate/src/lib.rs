@@ -58,7 +58,7 @@ pub fn main() -> ExitCode {
         Action::Prove => prove::after_exit(&args),
         Action::Seal => seal::create_sealed(&args.slice()),
         Action::Premount => premount::run(&args),
-        Action::Mounts => premount::verify(&args.group, &args.mount),
+        Action::Mounts => premount::finish(&args.group, &args.mount),
         Action::Unprotect => mount_point::suspend(),
         Action::Protect => Ok(mount_point::resume()),
         Action::Timers => timers::advance_stamps(&args.timer),

@@ -1,5 +1,7 @@
 //! Prepares a mount by protecting the mount point and checking the file system, and verifies it afterwards.
 
+mod tmpfiles;
+
 use crate::args::Args;
 use hotspare_daemon::foreign_mounts::MountTable;
 use hotspare_daemon::shell_quote;
@@ -55,10 +57,17 @@ fn check(group: &str, device: &Path, kind: &str) -> Result {
     }
 }
 
+/// Runs between the mounts and the units that use them.
+pub fn finish(group: &str, mounts: &[String]) -> Result<Exit> {
+    let mount_points = verify(group, mounts)?;
+    tmpfiles::update_condition(group, &mount_points).map(|()| Exit::Done)
+}
+
 /// Fails if one of `mounts`, each given as DIR=DEVICE, shows another file system. The units of the group assert
-/// themselves that something is mounted.
-pub fn verify(group: &str, mounts: &[String]) -> Result<Exit> {
+/// themselves that something is mounted. Returns the mount points.
+fn verify<'a>(group: &str, mounts: &'a [String]) -> Result<Vec<&'a str>> {
     let table = MountTable::read()?;
+    let mut mount_points = Vec::new();
     for mount in mounts {
         let Some((mount_point, device)) = mount.split_once('=') else {
             fail!(Usage, "invalid mount \"{mount}\": expected DIR=DEVICE");
@@ -71,8 +80,9 @@ pub fn verify(group: &str, mounts: &[String]) -> Result<Exit> {
                         that mounts it."
             );
         }
+        mount_points.push(mount_point);
     }
-    Ok(Exit::Done)
+    Ok(mount_points)
 }
 
 #[cfg(test)]
@@ -82,7 +92,7 @@ mod tests {
     #[test]
     fn refuses_a_real_foreign_mount() {
         let exit = |mount: &str| {
-            verify("shop", &[mount.to_owned()]).unwrap_or_else(|failure| failure.exit)
+            verify("shop", &[mount.to_owned()]).map_or_else(|failure| failure.exit, |_| Exit::Done)
         };
         assert_eq!(exit("/proc=/dev/hotspare/data"), Exit::No);
         assert_eq!(exit("/nowhere=/dev/hotspare/data"), Exit::Done);

@@ -63,8 +63,6 @@ const LEASED_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// State shared by the threads of the device server.
 struct DeviceServer {
     volume: String,
-    /// The numeric id of the volume.
-    id: u64,
     /// Size in bytes, as reported by the engine.
     size: AtomicU64,
     /// Whether the backing supports discard.
@@ -99,15 +97,13 @@ enum EngineUpdate {
 /// Serves the volume until the process is stopped or the lease term ends.
 pub fn serve(spec: &Volume, group: &str) -> Result<Exit> {
     let volume = spec.name.as_str();
-    let id = spec.id;
-    let frontend = spec.frontend;
     let signals = threads::block_stop_signals()?;
     journal::init();
     crate::memlock::lock();
 
     let lease = LeaseWatch::open(group).context(Exit::TempFail, format!("volume {volume}"))?;
     let _lock = lock_server(volume)?;
-    remove_stale_devices(volume, id)?;
+    remove_stale_devices(volume, spec.id)?;
     if let Some(message) = cleanup::remove_leftovers(spec) {
         return Err(Failure::new(Exit::TempFail, message));
     }
@@ -118,7 +114,6 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit> {
         .context(Exit::OsErr, "cannot create the event loop")?;
     let server = Arc::new(DeviceServer {
         volume: volume.to_owned(),
-        id,
         size: AtomicU64::new(0),
         trims: AtomicBool::new(false),
         sectors: OnceLock::new(),
@@ -139,13 +134,13 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit> {
         server.stop();
     })?;
     server.spawn("lease", move |server| server.watch_lease(lease))?;
-    if frontend != Frontend::Socket {
+    if spec.frontend != Frontend::Socket {
         let group = group.to_owned();
         server.spawn("flush", move |server| server.serve_flush_requests(&group))?;
     }
 
     let mut open = None;
-    let ended = server.serve(frontend, &mut open);
+    let ended = server.serve(spec, &mut open);
     if let Some(device) = &mut open {
         server.disconnect_if_idle(device);
     }
@@ -250,11 +245,7 @@ impl DeviceServer {
     }
 
     /// Promotes the engine, and again after each engine restart, until the lease term ends.
-    fn serve(
-        self: &Arc<Self>,
-        frontend: Frontend,
-        open: &mut Option<kernel::Device>,
-    ) -> Result<Exit> {
+    fn serve(self: &Arc<Self>, spec: &Volume, open: &mut Option<kernel::Device>) -> Result<Exit> {
         let mut gone_since: Option<Instant> = None;
         let mut ready = false;
         loop {
@@ -262,7 +253,7 @@ impl DeviceServer {
                 match update {
                     EngineUpdate::Serving(epoch) => {
                         if !ready {
-                            *open = self.open(frontend)?;
+                            *open = self.open(spec)?;
                             ready = true;
                         }
                         notify::ready(&format!("serving, epoch {epoch}"));
@@ -342,7 +333,7 @@ impl DeviceServer {
     }
 
     /// Creates the block device and the NBD socket.
-    fn open(self: &Arc<Self>, frontend: Frontend) -> Result<Option<kernel::Device>> {
+    fn open(self: &Arc<Self>, spec: &Volume) -> Result<Option<kernel::Device>> {
         let volume = &self.volume;
         let mut device = None;
         let unreachable = || Exit::Unavailable.context("cannot connect to the replication daemon");
@@ -351,11 +342,11 @@ impl DeviceServer {
         self.trims.store(export.trims, Ordering::Release);
         self.sectors.get_or_init(|| export.sectors);
 
-        if frontend == Frontend::Socket {
+        if spec.frontend == Frontend::Socket {
             self.attach_engine().map_err(unreachable())?;
             say!("{}", control::nbd_path(volume).display()); // a closed stdout is not an error
         } else {
-            let module = if frontend == Frontend::Ublk {
+            let module = if spec.frontend == Frontend::Ublk {
                 "ublk_drv"
             } else {
                 "nbd"
@@ -363,8 +354,8 @@ impl DeviceServer {
             let help = format!(
                 "cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)"
             );
-            let (made, transport) = kernel::Device::create(frontend, volume, self.id, export)
-                .context(Exit::OsErr, help)?;
+            let (made, transport) =
+                kernel::Device::create(spec, export).context(Exit::OsErr, help)?;
 
             self.clients.fetch_add(1, Ordering::AcqRel);
             match transport {
@@ -626,7 +617,6 @@ mod tests {
         control.set_nonblocking(true).unwrap();
         let server = DeviceServer {
             volume: "data".to_owned(),
-            id: 1,
             size: AtomicU64::new(0),
             trims: AtomicBool::new(false),
             sectors: OnceLock::new(),

@@ -4,6 +4,7 @@ use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
 use crate::text::value;
 use hotspare_config::{Group, Mount};
+use hotspare_host::paths::GATES;
 use std::path::Path;
 
 /// Prefixed to a device path, this hides the device from systemd, while mount(8) resolves it to the plain path.
@@ -200,8 +201,11 @@ fn tmpfiles_unit(group: &UnitNames) -> UnitFile {
     .manual("tmpfiles.d(5)")
     .skip_unless_open(group)
     .each("ConditionPathIsMountPoint", places().map(value))
+    .skip_if_exists(format!("{GATES}/{group}.no-tmpfiles"))
     .no_defaults()
+    .wants(group.mount_check())
     .after(&earlier)
+    .and(group.mount_check())
     .set("StopPropagatedFrom", earlier)
     .set("PartOf", group.primary())
     .no_start_limit()

@@ -32,6 +32,11 @@ t.assertRegex(alpha.succeed("readlink -f /dev/hotspare/data").strip(), r"^/dev/n
 t.assertIn("[none]", alpha.succeed("cat /sys/block/$(basename $(readlink -f /dev/hotspare/data))/queue/scheduler"))
 alpha.succeed("grep -x 128 /sys/block/$(basename $(readlink -f /dev/hotspare/data))/queue/max_sectors_kb")
 
+with subtest("udev identifies the file system, and systemd-tmpfiles runs only if it has a rule to apply"):
+    alpha.succeed("udevadm settle; udevadm info -q symlink /dev/hotspare/data | grep by-uuid")
+    t.assertEqual(alpha.get_unit_property("hotspare-tmpfiles@default.service", "ExecMainPID"), "0")
+    alpha.succeed("echo 'd /srv/data/new' > /etc/tmpfiles.d/new.conf; systemctl restart hotspare-tmpfiles@default; test -d /srv/data/new")
+
 with subtest("I/O does not pass through the device server"):
     server = alpha.get_unit_property("hotspare-volume@data.service", "MainPID")
     alpha.succeed(f"trap 'kill -CONT {server}' EXIT; kill -STOP {server}; timeout 5 dd if=/dev/hotspare/data of=/dev/null bs=64k count=4 iflag=direct")

@@ -6,7 +6,7 @@ use super::topology::{self, BlockDevice};
 use super::{netlink, ublk};
 use crate::control::runtime_file;
 use crate::net::nbd::Export;
-use hotspare_config::Frontend;
+use hotspare_config::Volume;
 use hotspare_daemon::block;
 use hotspare_host::{files, paths, wait};
 use std::fs;
@@ -18,6 +18,8 @@ use std::time::Duration;
 
 /// How long udev may take to create the symlink.
 const UDEV_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to rely on the kernel's events. Each further one makes udev probe the device again.
+const RETRIGGER_DELAY: Duration = Duration::from_secs(1);
 const UBLK: &str = "ublkb";
 const NBD: &str = "nbd";
 /// The indices of our NBD devices. Scripts for tools such as qemu-nbd connect and disconnect /dev/nbd0 and its
@@ -46,8 +48,12 @@ fn identifier(volume: &str) -> String {
 }
 
 /// Returns the udev properties of a device (see 61-hotspare.rules).
-fn label(volume: &str) -> String {
-    format!("HOTSPARE_VOLUME={volume}\n")
+fn label(spec: &Volume) -> String {
+    let mounted = u8::from(spec.mount.is_some());
+    format!(
+        "HOTSPARE_VOLUME={}\nHOTSPARE_MOUNTED={mounted}\n",
+        spec.name
+    )
 }
 
 /// Returns the file from which udev imports the properties.
@@ -94,16 +100,15 @@ fn connect_at_free_index<T>(
 }
 
 impl Device {
-    /// Creates a device for `volume` with the geometry of `export`.
-    pub fn create(
-        frontend: Frontend,
-        volume: &str,
-        id: u64,
-        export: Export,
-    ) -> io::Result<(Device, Transport)> {
+    /// Creates a device for a volume with the geometry of `export`.
+    pub fn create(spec: &Volume, export: Export) -> io::Result<(Device, Transport)> {
+        let volume = &spec.name;
+        let id = spec.id;
         let path = Path::new("/dev/hotspare").join(volume);
+        let _ = fs::remove_file(&path);
+
         let (preferred, fallback) =
-            driver::choose(frontend, export.sectors, KernelSupport::probe());
+            driver::choose(spec.frontend, export.sectors, KernelSupport::probe());
         let (name, transport) = Self::attach(preferred, volume, id, export).or_else(|error| {
             let Some(fallback) = fallback else {
                 return Err(error);
@@ -119,7 +124,7 @@ impl Device {
             path,
             open: true,
         };
-        fs::write(label_path(&device.name), label(volume))?;
+        fs::write(label_path(&device.name), label(spec))?;
         Ok((device, transport))
     }
 
@@ -148,7 +153,6 @@ impl Device {
     /// Starts the device and waits for udev to link it as /dev/hotspare/VOLUME, so that units can depend on it. Without
     /// udev, creates the link itself. Requests must already be served, because the kernel and udev probe the device.
     pub fn activate(&self, volume: &str) -> io::Result<()> {
-        let _ = fs::remove_file(&self.path);
         if self.name.starts_with(UBLK) {
             ublk::start(index(&self.name)?)?;
         }
@@ -156,16 +160,20 @@ impl Device {
             .attribute("dev")
             .unwrap_or_default();
         fs::write(owner_path(&self.name), format!("{volume} {number}"))?;
-        fs::write(format!("/sys/block/{}/uevent", self.name), "change")?;
 
-        let device = dev(&self.name);
         // Polling is simpler than monitoring all udev events.
-        for () in wait::attempts(UDEV_TIMEOUT, 10)
-            .take_while(|()| Path::new("/run/udev/control").exists())
-        {
-            if fs::canonicalize(&self.path).is_ok_and(|found| found == device) {
-                return Ok(());
-            }
+        let device = dev(&self.name);
+        let await_link = |timeout| {
+            wait::attempts(timeout, 5)
+                .take_while(|()| Path::new("/run/udev/control").exists())
+                .any(|()| fs::canonicalize(&self.path).is_ok_and(|found| found == device))
+        };
+        if await_link(RETRIGGER_DELAY) {
+            return Ok(());
+        }
+        fs::write(format!("/sys/block/{}/uevent", self.name), "change")?;
+        if await_link(UDEV_TIMEOUT) {
+            return Ok(());
         }
 
         fs::create_dir_all("/dev/hotspare")?;
