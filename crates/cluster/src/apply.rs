@@ -207,16 +207,21 @@ fn activate(
         } else {
             "try-restart"
         };
-    control_unit(verb, LEASED)?;
 
     // If this node was a candidate of a group earlier in this boot, the unit that enters standby is still active.
     let is_new =
         |name: &str| running.is_some_and(|status| status.groups.iter().all(|it| it.name != name));
-    for group in config
+    let entries: Vec<_> = config
         .groups_of(&me)
         .filter(|group| !group.is_lock() && is_new(&group.name))
-    {
-        control_unit("try-restart", &group.unit_name("hotspare-enter", "service"))?;
+        .map(|group| group.unit_name("hotspare-enter", "service"))
+        .collect();
+    if !entries.is_empty() {
+        systemctl::run_all("stop", &entries).with_exit(Exit::Unavailable)?;
+    }
+    control_unit(verb, LEASED)?;
+    if !entries.is_empty() {
+        systemctl::run_all("start", &entries).with_exit(Exit::Unavailable)?;
     }
 
     // Reload the arbiter last, so that renewals do not wait for the other daemons.
