@@ -1,11 +1,14 @@
 # 64 nodes and 64 groups, each with three candidates, an address and a service: how long until all run, what a node uses at rest, and how long the
-# groups are out that a dead node led. Prints figures, and fails if a group doesn't come back.
+# groups are out that a dead node led. Fails if a group moves at rest, runs twice or doesn't come back.
 import json
+import re
 import time
+from pathlib import Path
 
+from machine import until
 from nspawn import NETWORKS, Nspawn, sh
 
-NODES, VOTERS, REST = 64, 5, 30
+NODES, VOTERS, REST = 64, 5, 10
 SERVICE = "[Service]\nExecStart=sleep infinity\n"
 names = [f"n{number:02}" for number in range(1, NODES + 1)]
 work = alpha.root.parent.parent
@@ -28,10 +31,15 @@ def configuration(keys: dict[str, str]) -> str:
 
 
 def has(machine: Nspawn) -> set[int]:
-    """The groups whose address is there."""
-    shown = json.loads(sh("ip", "-n", machine.name, "-j", "-4", "addr", "show", "dev", "eth1"))
-    numbers = {int(address["local"].rsplit(".", 1)[1]) - 100 for address in shown[0]["addr_info"]}
-    return {number for number in numbers if number >= 0}
+    """Returns the groups whose address is there. Running `ip` for each machine would keep a core busy."""
+    routes = Path(f"/proc/{machine.leader}/net/fib_trie").read_text()
+    return {int(number) for number in re.findall(r"192\.0\.2\.1(\d\d)\s+/32 host LOCAL", routes)}
+
+
+def await_boot(machine: Nspawn) -> None:
+    """Waits for the start check, which is the last step of a boot."""
+    gates = Path(f"/proc/{machine.leader}/root/run/hotspare-gate")
+    assert until(lambda: next(gates.glob("*.checked"), None), 60), f"{machine.name} did not finish its boot"
 
 
 def led() -> dict[int, str]:
@@ -45,13 +53,11 @@ def led() -> dict[int, str]:
     return {number: machine.name for number, machine in found.items()}
 
 
-def all_led(within: float) -> float:
-    began = time.monotonic()
-    while len(led()) < NODES:
-        missing = sorted(set(range(NODES)) - set(led()))
-        assert time.monotonic() - began < within, f"these groups run nowhere after {within} s: {missing}"
-        time.sleep(0.05)
-    return time.monotonic() - began
+def all_led(within: float) -> None:
+    deadline = time.monotonic() + within
+    while missing := set(range(NODES)) - set(led()):
+        assert time.monotonic() < deadline, f"these groups run nowhere after {within} s: {sorted(missing)}"
+        time.sleep(0.1)
 
 
 def used(machine: Nspawn) -> tuple[int, int, int]:
@@ -85,25 +91,42 @@ try:
         for unit in ("hotspare-heartbeat", "hotspare-leased", *(["hotspare-arbiter"] if machine.name in names[:VOTERS] else [])):
             (wants / f"{unit}.service").symlink_to(f"/usr/lib/systemd/system/{unit}.service")
     began = time.monotonic()
-    for machine in many:
+    # Real machines do not share their processors, so only a few boot at a time.
+    for number, machine in enumerate(many):
         machine.start()
-    all_led(600)
-    print(f"{NODES} machines booted and {NODES} groups ran after {time.monotonic() - began:.0f} s")
-    time.sleep(REST)
+        if number >= 2:
+            await_boot(many[number - 2])
+        if number % 16 == 15:
+            log.info(f"{number + 1} machines have started")
+    await_boot(many[-1])
+    all_led(60)
+    log.info(f"{NODES} machines booted and {NODES} groups ran after {time.monotonic() - began:.0f} s")
+    time.sleep(REST / 2)
+    placement = led()
+    began = time.monotonic()
     before = {machine.name: used(machine) for machine in many}
     time.sleep(REST)
+    rest = time.monotonic() - began
     after = {machine.name: used(machine) for machine in many}
     for what, some in (("a voter", names[:VOTERS]), ("another node", names[VOTERS:])):
-        cpu = sum(after[name][0] - before[name][0] for name in some) / len(some) / REST / 1e4
-        sent = sum(after[name][2] - before[name][2] for name in some) / len(some) / REST / 1e3
+        cpu = sum(after[name][0] - before[name][0] for name in some) / len(some) / rest / 1e4
+        sent = sum(after[name][2] - before[name][2] for name in some) / len(some) / rest / 1e3
         memory = sum(after[name][1] for name in some) / len(some) / 1e6
-        print(f"at rest {what} uses {cpu:.1f} % of a core and {memory:.0f} MB, and sends {sent:.0f} kB a second")
+        log.info(f"at rest {what} uses {cpu:.1f} % of a core and {memory:.0f} MB, and sends {sent:.0f} kB a second")
+    assert led() == placement, "a group has moved or stopped at rest"
     for many_die in (1, 8):
         victims = [machine for machine in many[VOTERS + 1 :: 7] if machine.process][:many_die]
         groups = [number for number, name in led().items() if name in {victim.name for victim in victims}]
+        began = time.monotonic()
+        for victim in victims:
+            victim.freeze()  # all at the same moment
         for victim in victims:
             victim.crash()
-        print(f"{many_die} of {NODES} nodes lost their power: {len(groups)} groups ran elsewhere after {all_led(120):.1f} s")
+        all_led(30)
+        log.info(f"{many_die} of {NODES} nodes lost their power: {len(groups)} groups ran elsewhere after {time.monotonic() - began:.1f} s")
 finally:
+    for machine in many:
+        if machine.process:
+            machine.freeze()  # or the others would take over
     for machine in many:
         machine.release()
