@@ -27,6 +27,18 @@ RESOURCE = """resource r0 {
 """
 
 
+def create_resource(primary: Virtual, secondary: Virtual) -> None:
+    """Creates the DRBD resource without an initial sync, so both disks must have the same content."""
+    for node in (primary, secondary):
+        node.copy_text("/etc/drbd.d/r0.res", RESOURCE)
+        node.copy_text("/etc/drbd.d/global_common.conf", "global { usage-count no; }\n")
+        node.succeed("test -e /proc/drbd || modprobe drbd; drbdadm create-md --force r0; drbdadm up r0")
+    primary.wait_until_succeeds("grep cs:Connected /proc/drbd")
+    primary.succeed("drbdadm new-current-uuid --clear-bitmap r0/0")
+    primary.wait_until_succeeds("grep UpToDate/UpToDate /proc/drbd")
+    primary.succeed("drbdadm primary r0")
+
+
 class DrbdPair:
     """The volume is on /dev/vdb and DRBD is on /dev/vdc. alpha is the primary of both."""
 
@@ -50,14 +62,8 @@ class DrbdPair:
         beta = self.beta
         for node in (alpha, beta):
             use_volume(node, "user", "[Service]\nExecStart=sleep infinity\n")
-            node.copy_text("/etc/drbd.d/r0.res", RESOURCE)
-            node.copy_text("/etc/drbd.d/global_common.conf", "global { usage-count no; }\n")
-            node.succeed("test -e /proc/drbd || modprobe drbd; drbdadm create-md --force r0; drbdadm up r0")
         create_copies(alpha, beta)
-        alpha.wait_until_succeeds("grep cs:Connected /proc/drbd")
-        alpha.succeed("drbdadm new-current-uuid --clear-bitmap r0/0")
-        alpha.wait_until_succeeds("grep UpToDate/UpToDate /proc/drbd")
-        alpha.succeed("drbdadm primary r0")
+        create_resource(alpha, beta)
         alpha.wait_for_unit("cluster-up.service", timeout=180)
         wait_equal(alpha, beta, timeout=400)
         self.driver = alpha.succeed(f"readlink -f {VOLUME}").strip().removeprefix("/dev/").rstrip("0123456789").replace("ublkb", "ublk")
