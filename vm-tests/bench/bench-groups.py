@@ -103,4 +103,10 @@ with subtest("the groups fail over"):
     ratio = elapsed / (lease + plain)
     log.info(f"{GROUPS} groups failed over in {elapsed:.2f} s, {ratio:.2f} times the lease ({lease:.2f} s) plus the plain start ({plain:.2f} s)")
     assert_no_lease_lost(beta)
-    assert ratio <= LIMIT, f"the failover took more than {LIMIT * (lease + plain):.2f} s"
+
+with subtest("the lease client reloads"):
+    beta.succeed("systemctl kill -s HUP hotspare-leased")
+    await_idle(beta)
+    assert_no_lease_lost(beta)
+
+assert ratio <= LIMIT, f"the failover took more than {LIMIT * (lease + plain):.2f} s"
