@@ -216,13 +216,9 @@ fn activate(
         .filter(|group| !group.is_lock() && is_new(&group.name))
         .map(|group| group.unit_name("hotspare-enter", "service"))
         .collect();
-    if !entries.is_empty() {
-        systemctl::run_all("stop", &entries).with_exit(Exit::Unavailable)?;
-    }
+    systemctl::run_all("stop", &entries).with_exit(Exit::Unavailable)?;
     control_unit(verb, LEASED)?;
-    if !entries.is_empty() {
-        systemctl::run_all("start", &entries).with_exit(Exit::Unavailable)?;
-    }
+    systemctl::run_all("start", &entries).with_exit(Exit::Unavailable)?;
 
     // Reload the arbiter last, so that renewals do not wait for the other daemons.
     apply_to_quorum_disks(config, &me, &digest)?;
