@@ -156,6 +156,7 @@ fn guard(args: &Args) -> Result<Exit> {
         left.join(", ")
     );
 
+    lock_memory();
     prove::announce_claim(group)?;
     let Some((term, client)) = acquire_lease(group, &signals)? else {
         return Ok(Exit::Done);
@@ -186,7 +187,6 @@ fn guard(args: &Args) -> Result<Exit> {
         fail!(Unavailable, "the lease expired before the gate was ready");
     }
 
-    lock_memory();
     if let Err(error) = hotspare_address::nonlocal_bind::allow_bind(&args.address) {
         eprintln!(
             "cannot let services bind to the group's addresses in advance: {error}, proceeding"

@@ -177,7 +177,7 @@ impl GroupDriver {
             outages: reachability::OutageTracker::new(config, group, me),
             reported: report::ReportState::after(resumed),
             connections: PeerConnections::default(),
-            flushers: Flushers::default(),
+            flushers: Flushers::new(group),
             supervisor: Supervisor::new(&group.name, group.fails_over_on_hang == Some(true)),
         };
 
@@ -213,7 +213,10 @@ impl GroupDriver {
 
     /// Returns the boot-clock time of the next tick.
     pub fn wake_at(&self) -> u64 {
-        self.lease.wake_at().min(self.pin_file.wake_at())
+        self.lease
+            .wake_at()
+            .min(self.pin_file.wake_at())
+            .min(self.flushers.wake_at())
     }
 
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
@@ -266,7 +269,7 @@ impl GroupDriver {
         }
 
         let deferred = self.requests.resume(self.lease.phase());
-        let flushed = self.flushers.poll(self.lease.is_flushing());
+        let flushed = self.flushers.poll(self.lease.is_flushing(), now);
         for wanted in self
             .replicas
             .wanted(&self.lease)

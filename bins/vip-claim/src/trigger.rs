@@ -9,6 +9,10 @@ use std::path::Path;
 
 /// Waits until `file` exists. Returns false if a signal arrives first.
 pub fn wait_for_file(file: &Path, signals: &SignalFd) -> io::Result<bool> {
+    if file.exists() {
+        return Ok(true);
+    }
+
     let directory = file
         .parent()
         .filter(|directory| !directory.as_os_str().is_empty())
