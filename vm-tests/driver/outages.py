@@ -10,6 +10,7 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import re
 import statistics
 import time
 
@@ -34,17 +35,28 @@ def vrrp(every: str) -> dict[str, str]:
     return {name: version + VRRP.format(priority=priority, every=every) for name, priority in (("alpha", 150), ("beta", 100))}
 
 
+def keep_only_address(lab) -> None:
+    """Reduces the group to what keepalived manages, one IPv4 address. nginx then runs on both nodes."""
+    for name in ("alpha", "beta", "witness"):
+        config = lab.machines[name].root / "etc/hotspare/cluster.kdl"
+        config.write_text(re.sub(r' *(unit "|address "2001:).*\n', "", config.read_text()))
+
+
+ADDRESS_ONLY = "hotspare, default, only an address"
+TUNED = "keepalived, adverts 0.1 s (no quorum)"
 # The role moves more often in a benchmark than it should in an hour.
 STACKS = [
     ("hotspare, default (lease 1.8 s, quorum)", "moves-per-hour 0", None),
     ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', 'moves-per-hour 0; outage-budget "550ms"', None),
+    (ADDRESS_ONLY, "moves-per-hour 0", None),
     ("keepalived, default (adverts 1 s, no quorum)", "", vrrp("1")),
-    ("keepalived, adverts 0.1 s (no quorum)", "", vrrp("0.1")),
+    (TUNED, "", vrrp("0.1")),
 ]
 
 
 class Bench:
-    def __init__(self, lab, ours: bool) -> None:
+    def __init__(self, lab, ours: bool, moves_nginx: bool) -> None:
+        self.moves_nginx = moves_nginx
         self.lab, self.ours = lab, ours
         self.added: list[float] = []
         self.halts = Halts()
@@ -109,7 +121,8 @@ class Bench:
         one, other = self.settled()
         if self.ours:
             took = self.watched(lambda: one.succeed("hotspare switchover"), other)
-            self.added.append(took - self.lasted(one, "ActiveExit", "InactiveEnter") - self.start_of(other))
+            if self.moves_nginx:
+                self.added.append(took - self.lasted(one, "ActiveExit", "InactiveEnter") - self.start_of(other))
             return took
         took = self.watched(lambda: one.succeed("systemctl stop keepalived"), other)
         one.succeed("systemctl start keepalived")
@@ -139,16 +152,22 @@ class Bench:
         return f"{int(rss) / 1024:.1f} MB private memory, {int(ran) / 60e4:.2f} % of a core while idle and leading (6 processes)"
 
 
-def run(make, runs: int) -> int:
+def run(make, runs: int, part: str) -> int:
+    """Measures everything, or only the switchover of an address if `part` is "address"."""
     print(f"bench: {runs} runs each, load {os.getloadavg()[0]:.2f} at the start", flush=True)
     rows, notes = [], []
+    medians = {}
     for name, more, peer in STACKS:
+        if part == "address" and name not in (ADDRESS_ONLY, TUNED):
+            continue
         lab = make(f"    {more}\n" if more else "", peer)
-        bench = Bench(lab, peer is None)
+        bench = Bench(lab, peer is None, peer is None and name != ADDRESS_ONLY)
         try:
+            if name == ADDRESS_ONLY:
+                keep_only_address(lab)
             for machine in lab.machines.values():
                 machine.start()
-            if peer is None:
+            if bench.moves_nginx:
                 restart = "[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nRestart=on-failure\\nRestartSec=10ms\\n"
                 for node in (bench.alpha, bench.beta):
                     node.succeed(f"mkdir -p /etc/systemd/system/nginx.service.d; printf '{restart}' > /etc/systemd/system/nginx.service.d/restart.conf; systemctl daemon-reload")
@@ -156,12 +175,15 @@ def run(make, runs: int) -> int:
             if peer is None:
                 kinds.append(("service killed once", bench.killed_once))
             kinds.append(("after a primary that was cut off is heard again", bench.healed))
+            if part == "address" or name == ADDRESS_ONLY:
+                kinds = [("planned move", bench.planned)]
             for kind, measure in kinds:
                 began = time.monotonic()
                 # Clients of keepalived may go on for most of a minute by what they last heard of the address.
                 times = min(runs, 3) if peer and measure == bench.healed else runs
                 seen = sorted((measure(), bench.halted) for _ in range(times))
                 took, halted = [took for took, _ in seen], seen[-1][1]
+                medians[name, kind] = statistics.median(took)
                 row = f"| {name} | {kind} | {statistics.median(took):.0f} | {took[-1]:.0f} | {took[0]:.0f} | {times} | {halted:.0f} |"
                 print(f"{row} ({time.monotonic() - began:.0f} s)", flush=True)
                 rows.append(row)
@@ -170,13 +192,15 @@ def run(make, runs: int) -> int:
                     row = f"| {name} | of that, without what nginx took for itself | {statistics.median(more_took):.0f} | {more_took[-1]:.0f} | {more_took[0]:.0f} | {runs} | |"
                     print(row, flush=True)
                     rows.append(row)
-            if peer is None and not notes:
+            if bench.moves_nginx and not notes:
                 notes.append(bench.footprint())
                 print(notes[-1], flush=True)
             versions = bench.alpha.succeed("keepalived --version 2>&1 | sed -n 1p; systemctl --version | sed -n 1p; uname -r")
         finally:
             bench.halts.close()
             lab.release()
+    ratio = medians[ADDRESS_ONLY, "planned move"] / medians[TUNED, "planned move"]
+    notes.append(f"the switchover of an address takes {ratio:.2f} of tuned keepalived's time")
     print("\n| stack | fault | median ms | maximum | minimum | runs | machine stood still, ms |\n|---|---|---|---|---|---|---|")
     print("\n".join(rows))
     print("\n".join(["", *notes, *versions.splitlines(), f"load {os.getloadavg()[0]:.2f} at the end"]))
