@@ -1,20 +1,30 @@
-# Idle CPU time and private memory of hotspare's daemons grow by at most a tenth over the last release. TIME (60 s) sets the duration.
+# An idle primary takes half of the last release's CPU time, no node more memory, and 100 groups at most three times the CPU time and packets of one.
+# TIME (20 s) sets the duration of each measurement.
+# lab-config: outage-budget "6s"
 # lab-spares: old-alpha old-beta old-witness
-# lab-release: 0.3.0
+# lab-release: 0.4.0
 import os
 import re
 import time
+from collections import Counter
 from pathlib import Path
+from typing import NamedTuple
 
 import first
 from cluster import NGINX, Cluster
 from nspawn import Nspawn, sh
 from releases import commit_of
 
-RELEASE = "0.3.0"
-SECONDS = int(os.environ.get("TIME") or 60)
-LIMIT = 1.1
+RELEASE = "0.4.0"
+SECONDS = int(os.environ.get("TIME") or 20)
+GROUPS = 100
 OLD_HOSTS = {"1": "5", "2": "6", "4": "7", "100": "101"}
+
+
+class Cost(NamedTuple):
+    cpu: float
+    packets: float
+    memory: float
 
 
 def configure_twin(node: Nspawn, twin: Nspawn) -> str:
@@ -28,22 +38,55 @@ def configure_twin(node: Nspawn, twin: Nspawn) -> str:
     return sh(str(twin.root / "usr/bin/hotspare"), "keygen", "--out", str(twin.root / "etc/hotspare/node.key")).strip()
 
 
-def daemons(node: Nspawn) -> list[Path]:
-    names = Path(f"/proc/{node.leader}/root/proc").glob("[0-9]*/comm")
-    return [path.parent for path in names if path.read_text().startswith(("hotspare", "vip-claim"))]
+def cpu_usec(node: Nspawn) -> Counter[str]:
+    """Counts all of hotspare's units, with those of all groups under one name."""
+    used: Counter[str] = Counter()
+    for unit in node.cgroup.rglob("*.service"):
+        if unit.name.startswith(("hotspare", "cluster-", "vip-claim")):
+            used[re.sub(r"@.*|-g\d+", "", unit.stem)] += cgroup_usec(unit)
+    return used
 
 
-def cpu_ns(daemon: Path) -> int:
-    return sum(int(path.read_text().split()[0]) for path in daemon.glob("task/*/schedstat"))
+def cgroup_usec(cgroup: Path) -> int:
+    return int((cgroup / "cpu.stat").read_text().split()[1])
 
 
-def machine_cpu_ns(node: Nspawn) -> int:
-    """Includes systemd and short-lived processes."""
-    return int((node.cgroup / "cpu.stat").read_text().split()[1]) * 1000
+def packets_sent(node: Nspawn) -> int:
+    rows = map(str.split, Path(f"/proc/{node.leader}/net/dev").read_text().splitlines())
+    return sum(int(row[10]) for row in rows if row[0].startswith("eth"))
 
 
-def memory_mb(daemon: Path) -> float:
-    return int((daemon / "status").read_text().split("RssAnon:")[1].split()[0]) / 1000
+def memory_mb(node: Nspawn) -> float:
+    processes = (path.read_text() for path in Path(f"/proc/{node.leader}/root/proc").glob("[0-9]*/status"))
+    return sum(int(text.split("RssAnon:")[1].split()[0]) for text in processes if text.split()[1].startswith(("hotspare", "vip-claim"))) / 1000
+
+
+def measure(title: str, nodes: list[Nspawn]) -> dict[Nspawn, Cost]:
+    for node in nodes:
+        node.wait_until_succeeds('test -z "$(systemctl list-jobs --no-legend)"', timeout=400)
+    time.sleep(10)  # announcements and confirming scans end
+
+    before = {node: (cpu_usec(node), cgroup_usec(node.cgroup), packets_sent(node)) for node in nodes}
+    time.sleep(SECONDS)
+    costs = {}
+    for node, (units, machine, packets) in before.items():
+        shares = {unit: usec / SECONDS / 1e4 for unit, usec in (cpu_usec(node) - units).most_common()}
+        whole = (cgroup_usec(node.cgroup) - machine) / SECONDS / 1e4
+        cost = costs[node] = Cost(sum(shares.values()), (packets_sent(node) - packets) / SECONDS, memory_mb(node))
+        print(f"{title}, {node.name}: {cost.cpu:.3f} % of a core (whole machine {whole:.2f}), {cost.packets:.0f} packets/s, {cost.memory:.1f} MB")
+        print("   ", ", ".join(f"{unit} {share:.3f}" for unit, share in shares.items()), flush=True)
+    return costs
+
+
+def add_groups() -> None:
+    more = "".join(f'group "g{n}" {{ candidates "alpha" "beta"; outage-budget "6s"; unit "s@{n}.service"; }}\n' for n in range(1, GROUPS))
+    for node in (alpha, beta, witness):
+        node.copy_text("/etc/systemd/system/s@.service", "[Service]\nExecStart=sleep infinity\n")
+        node.copy_text("/root/more", more)
+        node.succeed("cat /root/more >> /etc/hotspare/cluster.kdl")
+    for node in (alpha, witness, beta):
+        node.succeed("hotspare apply", timeout=400)
+    alpha.wait_until_succeeds(f"test $(systemctl list-units --state=active --plain --no-legend 's@*' | wc -l) = {GROUPS - 1}", timeout=300)
 
 
 # Both clusters run at the same time, so that the load of the host affects them equally.
@@ -59,25 +102,16 @@ start_all()
 for node in pairs["primary"]:
     node.wait_for_unit("cluster-up.service", timeout=120)
     node.wait_until_succeeds("hotspare status", timeout=120)
-time.sleep(15)  # the announcements of the addresses end
+one = measure("1 group", [node for pair in pairs.values() for node in pair])
+add_groups()
+many = measure(f"{GROUPS} groups", [alpha, beta, witness])
 
-running = {node: daemons(node) for pair in pairs.values() for node in pair}
-before = {daemon: cpu_ns(daemon) for found in running.values() for daemon in found}
-machines_before = {node: machine_cpu_ns(node) for node in running}
-time.sleep(SECONDS)
-shares = {daemon: (cpu_ns(daemon) - start) / SECONDS / 1e7 for daemon, start in before.items()}
-machine_shares = {node: (machine_cpu_ns(node) - start) / SECONDS / 1e7 for node, start in machines_before.items()}
-
-exceeded = []
-for role, pair in pairs.items():
-    for node, build in zip(pair, ("current", RELEASE), strict=True):
-        for daemon in running[node]:
-            print(f"{role}, {build}, {(daemon / 'comm').read_text().strip()}: {shares[daemon]:.3f} % of a core, {memory_mb(daemon):.1f} MB")
-    print(f"{role}, whole machine: current {machine_shares[pair[0]]:.2f}, {RELEASE} {machine_shares[pair[1]]:.2f} % of a core")
-    for unit, measure in (("% of a core", shares.__getitem__), ("MB of private memory", memory_mb)):
-        current, released = (sum(map(measure, running[node])) for node in pair)
-        line = f"{role}, all daemons: current {current:.2f}, {RELEASE} {released:.2f} {unit}, ratio {current / released:.2f}"
-        print(line, flush=True)
-        if current > released * LIMIT:
-            exceeded.append(line)
-t.assertEqual(exceeded, [])
+ratios = [
+    (f"CPU time of the primary, to {RELEASE}", one[alpha].cpu / one[by_name["old-alpha"]].cpu, 0.5),
+    *((f"memory of the {role}, to {RELEASE}", one[node].memory / one[twin].memory, 1) for role, (node, twin) in pairs.items()),
+    (f"CPU time of {GROUPS} groups, to one", many[alpha].cpu / one[alpha].cpu, 3),
+    (f"packets of {GROUPS} groups, to one", many[alpha].packets / one[alpha].packets, 3),
+]
+for name, ratio, limit in ratios:
+    print(f"{name}: {ratio:.2f} (at most {limit})", flush=True)
+t.assertEqual([name for name, ratio, limit in ratios if ratio > limit], [])
