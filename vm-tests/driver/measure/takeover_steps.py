@@ -95,8 +95,9 @@ def _durations(began: float, ends: dict[Step, float]) -> Durations:
 
 
 def _await_takeover(database: Database, node: Nspawn) -> None:
-    """Waits inside the node, because polling would take processor time from the steps."""
-    node.succeed("until test -e /srv/data/db/postmaster.pid; do sleep 0.5; done; sleep 0.5", timeout=180)
+    """Waits inside the node without starting processes, which would take processor time from the steps."""
+    pause = "read -t 0.5 -u 9 || true"
+    node.succeed(f"exec 9<> <(:); until test -L /run/systemd/units/invocation:cluster-up.service; do {pause}; done; {pause}", timeout=180)
     leads(node)
     database.nothing_is_lost(node, database.commits_go_on())
 
