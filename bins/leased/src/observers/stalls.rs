@@ -105,11 +105,14 @@ struct ScannedGroup {
 }
 
 impl ScannedGroup {
-    /// Returns whether only a change of the listeners could show a stall, because systemd watches all processes.
-    fn is_quiet(&self) -> bool {
+    /// Returns whether only a new listener could show a stall: no client waits, and systemd watches all processes.
+    fn is_quiet(&self, queued: &[Port]) -> bool {
         let services = self.services.borrow();
         let is_watched = |it: &Service| it.main_pid != 0 && !it.remains_active;
-        !services.has_changed() && services.iter().all(is_watched)
+        !services.has_changed()
+            && services.iter().all(is_watched)
+            && self.reported.is_ok()
+            && self.progress.values().all(|it| it.is_idle(queued))
     }
 
     fn scan(&mut self, listeners: &Result<Vec<Listener>, String>) -> Result<Vec<Stall>, String> {
@@ -153,17 +156,21 @@ impl ScannedGroup {
 }
 
 async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
-    let mut listeners = Ok(Vec::new());
+    let mut previous = Vec::new();
     loop {
         super::next_poll(SCAN_INTERVAL).await;
-        let previous = std::mem::replace(&mut listeners, Ok(Vec::new()));
+        let mut listeners = Ok(Vec::new());
         if groups.iter().any(|it| !it.services.borrow().is_empty()) {
             listeners = queues::listeners().map_err(|error| error.to_string());
         }
-        let is_idle = listeners == previous && listeners.iter().flatten().all(|it| it.queued == 0);
+        let all = || listeners.iter().flatten();
+        let queued = Vec::from_iter(all().filter(|it| it.queued > 0).map(|it| it.port));
+        let current = Vec::from_iter(all().map(|it| (it.port, it.local, it.cgroup)));
+        let is_unchanged = listeners.is_ok() && current == previous;
+        previous = current;
 
         for group in &mut groups {
-            if is_idle && group.is_quiet() {
+            if is_unchanged && group.is_quiet(&queued) {
                 continue;
             }
             let stalls = group.scan(&listeners);

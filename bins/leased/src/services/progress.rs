@@ -73,6 +73,11 @@ impl Progress {
             .any(|wait| now - wait.since >= SCAN_INTERVAL * 2)
     }
 
+    /// Returns whether the service's queues were empty, and none of them is among the ports that are `queued` now.
+    pub fn is_idle(&self, queued: &[Port]) -> bool {
+        self.waits.is_empty() && !queued.iter().any(|it| self.previous.ports.contains_key(it))
+    }
+
     pub fn update(&mut self, service: &Service, sample: Sample, now: Instant) -> Vec<Stall> {
         if self.invocation != service.invocation {
             *self = Self {
