@@ -15,13 +15,15 @@ use hotspare_core::eligibility::EligibilityImpact::{Ineligible, LastResort, Warn
 use hotspare_core::eligibility::{Cause, Reason, describe, is_eligible, lease_causes, restriction};
 use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict, VoterStatus};
 use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
-use hotspare_core::{NodeId, Timestamp};
+use hotspare_core::{NodeId, Timestamp, Timetable};
 use hotspare_daemon::clock;
 use hotspare_daemon::machine::MachineCheck;
 use hotspare_wire::CandidateReport;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// How long a restart of this daemon may take on a busy node.
+const RESTART_TIME: Duration = Duration::from_secs(1);
 /// How long configurations may differ unreported, because nodes are updated one at a time.
 const ROLLOUT_GRACE: Duration = Duration::from_secs(10);
 /// How long the primary must keep serving after a standby unit failed, to rule out a common cause. Its own probes
@@ -134,6 +136,13 @@ fn is_standby(phase: PhaseName) -> bool {
     matches!(phase, PhaseName::Watching | PhaseName::Bidding)
 }
 
+/// Returns whether a short lease should be renewed before the daemon restarts, which leaves it up to twice the time.
+fn should_renew_first(term: &LeaseTerm, now: Timestamp) -> bool {
+    let timetable = Timetable::new(term.lease);
+    let spare = timetable.begin_stop().saturating_sub(RESTART_TIME);
+    term.held && now.longest_since(term.sent) > spare.max(timetable.step())
+}
+
 /// Returns whether the voters have granted the lease to a node other than the one that reports to be primary.
 fn is_unconfirmed(granted_to: Option<NodeId>, primary: Option<NodeId>) -> bool {
     granted_to.is_some() && granted_to != primary
@@ -148,7 +157,11 @@ impl GroupDriver {
         let needs_vote = config.is_manual_pair()
             && !self.config.is_lock()
             && is_unconfirmed(granted_to, primary);
-        needs_vote || self.is_handing_over()
+        needs_vote
+            || self.is_handing_over()
+            || self
+                .lease_term
+                .is_some_and(|term| should_renew_first(&term, clock::now()))
     }
 
     /// Returns all problems of this node, most severe first. A healthy primary or standby has none.
@@ -663,6 +676,35 @@ fn quorum_problem(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_short_lease_is_renewed_before_a_restart() {
+        use hotspare_core::{Epoch, Incarnation, LeaseRecord};
+        for (held, lease_ms, age_ms, waits) in [
+            (true, 500, 10, false),
+            (true, 1818, 100, false),
+            (true, 1818, 500, true),
+            (false, 1818, 500, false),
+            (true, 6000, 2000, false),
+        ] {
+            let term = LeaseTerm {
+                held,
+                value: LeaseRecord::lease_term(
+                    Epoch(1),
+                    NodeId(1),
+                    Incarnation { boot: 1, nonce: 1 },
+                ),
+                sent: Timestamp::default(),
+                lease: Duration::from_millis(lease_ms),
+            };
+            let now = term.sent.plus(Duration::from_millis(age_ms));
+            assert_eq!(
+                should_renew_first(&term, now),
+                waits,
+                "{age_ms} of {lease_ms} ms"
+            );
+        }
+    }
 
     #[test]
     fn a_successor_needs_the_vote_until_it_reports_to_be_primary() {
