@@ -1,9 +1,13 @@
-//! Removes a group's addresses. The netlink requests are prepared in advance, so removal does not allocate.
+//! Adds and removes a group's addresses. Removals are prepared in advance, so they do not allocate.
 
+use hotspare_address::announce::Announcer;
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
 use hotspare_address::{
     InterfaceAddress, Netlink, PreparedRemoval, interface_index, is_link_scoped,
 };
+use hotspare_core::Timetable;
+use hotspare_core::lease::LeaseTerm;
+use hotspare_daemon::clock;
 use hotspare_host::prelude::*;
 
 /// The group's service addresses, prepared for quick removal.
@@ -30,6 +34,33 @@ impl Addresses {
             placed: placed.to_vec(),
             deletes,
         })
+    }
+
+    /// Adds and announces the addresses ahead of `vip-claim`, which renews them and reports any error. The gate must be
+    /// open, so that the backstop covers a stall.
+    pub fn claim(&mut self, term: &LeaseTerm) {
+        let table = Timetable::new(term.lease);
+        let is_valid = || !clock::now().any_past(term.sent.plus(table.begin_stop()));
+        let lifetime = Some(table.address_lifetime());
+
+        let mut announcers = Vec::new();
+        for address in &self.placed {
+            if let Ok(index) = interface_index(&address.interface)
+                && let Ok(mut announcer) = Announcer::new(index, address.net.ip())
+            {
+                if is_valid()
+                    && self.netlink.add(index, address.net, lifetime).is_ok()
+                    && is_valid()
+                {
+                    let _ = announcer.announce();
+                }
+                announcers.push(announcer);
+            }
+        }
+
+        // Closing a packet socket takes 10 ms or more.
+        let closer = std::thread::Builder::new().stack_size(64 << 10);
+        let _ = closer.spawn(|| drop(announcers));
     }
 
     /// Removes the addresses from their configured interfaces and returns whether all are gone.

@@ -205,6 +205,9 @@ fn guard(args: &Args) -> Result<Exit> {
     );
     let gate_file = GateFile::open(&gate_files::open_file(group), &args.address)
         .context(Exit::CantCreate, "cannot open the gate")?;
+    if std::env::var_os("HOTSPARE_CLAIM").is_some() {
+        addresses.claim(&term);
+    }
     notify::ready(&format!("guarding epoch {epoch}"));
 
     let wake = WakeSources {

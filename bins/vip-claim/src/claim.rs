@@ -234,9 +234,10 @@ impl Claim {
 
         let mut leftovers = context.netlink.find(self.ip()).map_err(to_failure)?;
         leftovers.retain(|(other, _)| *other == index || !is_link_scoped(self.ip()));
+        let assigned = (index, host_prefix(self.address.net).prefix());
         for (index, prefix) in leftovers {
-            // Keep the gate's loopback copy, which services are binding to.
-            if context.group.is_none() || index != LOOPBACK {
+            // Keep what the gate has added: the address itself, or a loopback copy that services are binding to.
+            if context.group.is_none() || (index != LOOPBACK && (index, prefix) != assigned) {
                 let net = IpNetwork::new(self.ip(), prefix).expect("the kernel's own prefix");
                 context.netlink.delete(index, net).map_err(to_failure)?;
             }

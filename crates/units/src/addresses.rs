@@ -1,9 +1,10 @@
 //! Units for a group's addresses, with their routes and attach programs.
 
-use crate::builder::{Files, UnitFile, drop_in, new_unit};
+use crate::builder::{Files, UnitFile, drop_in, header, new_unit};
 use crate::membership::Members;
 use crate::names::UnitNames;
 use crate::text::word;
+use crate::unit_files::UnitFiles;
 use hotspare_config::{Address, Route};
 use hotspare_host::paths::SERVED;
 
@@ -41,6 +42,27 @@ pub fn render(group: &UnitNames, members: &Members, files: &mut Files) -> Vec<St
     files.extend(attach_units(group, &units));
     units.extend(group.attachments().map(|(unit, ..)| unit));
     units
+}
+
+/// Lets the gate add the addresses as it opens, unless anything must precede them or their units are customised.
+pub fn early_claim(group: &UnitNames, unit_files: &UnitFiles) -> Option<(String, UnitFile)> {
+    let mut units = (0..group.addresses.len())
+        .map(|n| group.address(n))
+        .chain([group.served()]);
+    let is_plain = group.units.is_empty()
+        && group.standby_units.is_empty()
+        && group.data_units().is_empty()
+        && (1..=CLAIMERS_MAX).contains(&group.addresses.len())
+        && group.addresses.iter().all(|it| it.routes.is_empty())
+        && !unit_files.has_prefix("cluster-address")
+        && !unit_files.has_prefix("cluster-served")
+        && units.all(|unit| unit_files.references_to(&unit).is_empty());
+
+    let file = header("The gate adds the addresses, so that clients do not wait for vip-claim")
+        .section("Service")
+        .set("Environment", "HOTSPARE_CLAIM=1")
+        .set("CapabilityBoundingSet", "CAP_NET_RAW");
+    is_plain.then(|| (format!("{}.d/50-claim.conf", group.gate()), file))
 }
 
 /// Formats an address as ADDRESS/PREFIX@INTERFACE.
@@ -172,4 +194,46 @@ fn attach_units(group: &UnitNames, addresses: &[String]) -> Files {
         files.insert(unit, file);
     }
     files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_config::{Config, Group};
+
+    fn claims_early(group: &Group, name: &str, text: &str) -> bool {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+        early_claim(
+            &UnitNames(group),
+            &UnitFiles::new(&[directory.path().into()]),
+        )
+        .is_some()
+    }
+
+    #[test]
+    fn the_gate_claims_only_addresses_that_wait_for_nothing() {
+        let text = include_str!("../../../tests/golden/03-socket-and-standby/cluster.kdl");
+        let mut group = Config::parse("", text).unwrap().groups.remove(0);
+        group.name = "default".into();
+        let standby_units = std::mem::take(&mut group.standby_units);
+        assert!(!claims_early(&group, "other.service", ""));
+
+        group.units.clear();
+        assert!(claims_early(&group, "other.service", ""));
+        for (name, text) in [
+            ("other.service", "Before=cluster-address-1.service"),
+            ("other.service", "Before=cluster-served.socket"),
+            ("cluster-address-1.service", ""),
+            ("cluster-address-.service.d/a.conf", "After=other.service"),
+            ("cluster-served.socket.d/a.conf", "After=other.service"),
+        ] {
+            assert!(!claims_early(&group, name, text), "{name}: {text}");
+        }
+
+        group.standby_units = standby_units;
+        assert!(!claims_early(&group, "other.service", ""));
+    }
 }

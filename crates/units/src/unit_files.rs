@@ -81,6 +81,11 @@ impl UnitFiles {
         self.entries.contains_key(unit)
     }
 
+    /// Returns whether a unit file, or a directory of drop-ins or links, has a name with this prefix.
+    pub(crate) fn has_prefix(&self, prefix: &str) -> bool {
+        self.entries.keys().any(|name| name.starts_with(prefix))
+    }
+
     pub(crate) fn resolve_alias<'a>(&'a self, unit: &'a str) -> &'a str {
         self.aliases.get(unit).map_or(unit, String::as_str)
     }
