@@ -54,8 +54,8 @@ pub fn early_claim(group: &UnitNames, unit_files: &UnitFiles) -> Option<(String,
         && group.data_units().is_empty()
         && (1..=CLAIMERS_MAX).contains(&group.addresses.len())
         && group.addresses.iter().all(|it| it.routes.is_empty())
-        && !unit_files.has_prefix("cluster-address")
-        && !unit_files.has_prefix("cluster-served")
+        && !unit_files.overrides("cluster-address")
+        && !unit_files.overrides("cluster-served")
         && units.all(|unit| unit_files.references_to(&unit).is_empty());
 
     let file = header("The gate adds the addresses, so that clients do not wait for vip-claim")
@@ -222,7 +222,12 @@ mod tests {
         assert!(!claims_early(&group, "other.service", ""));
 
         group.units.clear();
-        assert!(claims_early(&group, "other.service", ""));
+        let nixos = "[Unit]\n\n[Service]\nEnvironment=\"PATH=/bin\"\n";
+        assert!(claims_early(
+            &group,
+            "cluster-address-.service.d/overrides.conf",
+            nixos
+        ));
         for (name, text) in [
             ("other.service", "Before=cluster-address-1.service"),
             ("other.service", "Before=cluster-served.socket"),

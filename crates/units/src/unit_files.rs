@@ -81,9 +81,16 @@ impl UnitFiles {
         self.entries.contains_key(unit)
     }
 
-    /// Returns whether a unit file, or a directory of drop-ins or links, has a name with this prefix.
-    pub(crate) fn has_prefix(&self, prefix: &str) -> bool {
-        self.entries.keys().any(|name| name.starts_with(prefix))
+    /// Returns whether files change more than the environment of the generated units with this prefix.
+    pub(crate) fn overrides(&self, prefix: &str) -> bool {
+        let is_changed = |unit: &str| {
+            self.directives(unit)
+                .iter()
+                .any(|(key, values)| key != "Environment" && !values.is_empty())
+        };
+        self.entries
+            .keys()
+            .any(|name| name.starts_with(prefix) && name.strip_suffix(".d").is_none_or(is_changed))
     }
 
     pub(crate) fn resolve_alias<'a>(&'a self, unit: &'a str) -> &'a str {
