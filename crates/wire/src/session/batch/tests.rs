@@ -84,7 +84,7 @@ fn reports(groups: u64) -> Vec<Frame> {
 #[test]
 fn reports_share_datagrams_until_the_peer_is_downgraded() {
     let (mut sender, _) = pair();
-    let frames = reports(100);
+    let frames = reports(150);
     let batch = Batch {
         reports: &Vec::from_iter(&frames),
         ..Batch::default()
@@ -94,7 +94,7 @@ fn reports_share_datagrams_until_the_peer_is_downgraded() {
         "reports open no session"
     );
 
-    for (is_current, datagrams) in [(false, 300), (true, 2), (false, 300)] {
+    for (is_current, datagrams) in [(false, 450), (true, 2), (false, 450)] {
         let mut receiver = connect(&mut sender, is_current);
         let received = deliver(&mut sender, &mut receiver, batch);
         assert_eq!(received.len(), datagrams);
