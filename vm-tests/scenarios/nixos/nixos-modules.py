@@ -111,7 +111,7 @@ with subtest("booting or switching to a generation without hotspare returns to t
     for node in (alpha, beta):
         node.wait_for_unit("multi-user.target")
         node.fail("systemctl is-active notes postgresql")
-        node.succeed("rm /etc/systemd/system.control/*.d/50-hotspare-removed.conf; systemctl daemon-reload; systemctl start multi-user.target")
+        node.succeed("rm /etc/systemd/system.control/*.d/50-hotspare-removed.conf; systemctl daemon-reload; systemctl start {multi-user,timers}.target")
         assert_serves(node, [node.name])
         node.wait_until_fails("find /etc/systemd/system.control -type l | grep .")
 
