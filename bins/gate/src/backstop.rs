@@ -80,7 +80,8 @@ pub fn run() -> ! {
         let wake = gates
             .iter_mut()
             .map(|(group, gate)| gate.enforce(group, now).unwrap_or(next_scan))
-            .fold(u64::MAX, u64::min);
+            .min()
+            .unwrap_or(next_scan);
         match unchanged {
             Some((inotify, timer)) if timer.set(wake).is_ok() => {
                 let mut ready =

@@ -30,3 +30,4 @@ with subtest("the node becomes a ready standby"):
     alpha.wait_until_succeeds("journalctl -o cat -u hotspare-backstop MESSAGE_ID=888e259efb18a580161484c113c60d5a | grep .")
     alpha.wait_until_succeeds("hotspare status", 60)
     alpha.require_unit_state("hotspare-backstop.service", "inactive")
+    alpha.fail("journalctl -o json UNIT=hotspare-backstop.service | grep UNIT_RESULT")
