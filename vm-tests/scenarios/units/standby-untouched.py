@@ -6,8 +6,13 @@ DAEMONS = "hotspare-arbiter.service hotspare-heartbeat.service hotspare-leased.s
 IN_SLICE = "grep cluster-default.slice /proc/$(systemctl show -P MainPID nginx.service)/cgroup"
 for node in (alpha, beta):
     node.start()
-    node.succeed(f"systemctl stop {DAEMONS} hotspare-keep.service cluster-standby.target; rm -f /etc/hotspare/last-good; mv /etc/hotspare/cluster.kdl /root/cluster.kdl; systemctl daemon-reload")
-    node.succeed("systemctl start nginx.service; mv /root/cluster.kdl /etc/hotspare/cluster.kdl; systemctl daemon-reload")
+    node.succeed("systemctl is-system-running --wait")
+    node.succeed(f"systemctl stop {DAEMONS} hotspare-keep.service hotspare-reconcile.service hotspare-enter.service cluster-standby.target")
+    node.succeed("rm -rf /etc/hotspare/last-good /var/lib/hotspare-keep/last-good /etc/systemd/system.control/nginx.service.d")
+    node.succeed("mv /etc/hotspare/cluster.kdl /root/cluster.kdl; systemctl daemon-reload")
+    # The NixOS module makes this file a condition of the service. The next reload replaces it.
+    node.succeed("install -D /dev/null /run/systemd/generator/nginx.service.d/50-hotspare.conf")
+    node.succeed("systemctl start nginx.service; systemctl is-active nginx.service; mv /root/cluster.kdl /etc/hotspare/cluster.kdl; systemctl daemon-reload")
 start_all()
 
 with subtest("the service runs on both nodes when the cluster is set up: one goes on in its role, the other is stopped"):
@@ -69,7 +74,7 @@ with subtest("started past the gate, or left behind by a stop: found within seco
     beta.fail("systemctl start nginx.service")  # the slice is sealed
     beta.succeed("systemctl reset-failed nginx.service; printf 'Slice=system.slice\\nRestart=always\\n' >> /run/systemd/system/nginx.service.d/90-past.conf")
     beta.succeed("systemctl daemon-reload; systemctl start nginx.service")
-    beta.wait_until_fails("pgrep -x nginx", timeout=10)
+    beta.wait_until_fails("systemctl is-active nginx.service || pgrep -x nginx", timeout=10)
     beta.succeed("(hotspare status -v || true) | grep 'nginx.service, which was running without the primary role'")
     beta.succeed("(hotspare doctor || true) | grep 'stopped nginx.service because'")
     beta.succeed("printf '[Unit]\\nConditionPathExists=\\nAssertPathExists=\\n[Service]\\nSlice=system.slice\\nKillMode=process\\nExecStartPost=/bin/sh -c \"setsid sleep 4321 & true\"\\n' > /run/systemd/system/nginx.service.d/90-past.conf")
