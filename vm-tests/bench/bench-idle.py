@@ -86,6 +86,7 @@ def add_groups() -> None:
         node.succeed("cat /root/more >> /etc/hotspare/cluster.kdl")
     for node in (alpha, witness, beta):
         node.succeed("hotspare apply", timeout=400)
+        log.info(f"{node.name} has applied the configuration")
     alpha.wait_until_succeeds(f"test $(systemctl list-units --state=active --plain --no-legend 's@*' | wc -l) = {GROUPS - 1}", timeout=300)
 
 
