@@ -58,6 +58,15 @@ fn load() -> Result<Config> {
     hotspare_daemon::active_config::load_current(PATH.as_ref())
 }
 
+/// Describes how `nodes` get the decision.
+fn deployment_advice(nodes: &str) -> String {
+    if Path::new("/etc/static/hotspare/cluster.kdl").exists() {
+        format!("Set these options for {nodes} and run `nixos-rebuild switch` there")
+    } else {
+        format!("Copy {PATH} to {nodes} and run `hotspare apply` there")
+    }
+}
+
 fn validate_reason(reason: &str, question: &str) -> Result {
     match reason.trim().len() {
         0..REASON_MIN => fail!(Usage, "--reason \"{reason}\" is too short: {question}"),
@@ -128,7 +137,7 @@ fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> R
     log_decision(&forced, &format!("declared {names} lost: {reason}"));
     say!("{names}: declared permanently lost.");
     say!("Never start these nodes with their old disks. Wipe them or keep them powered off.");
-    say!("Copy {PATH} to every surviving node and run `hotspare apply` there.");
+    say!("{}.", deployment_advice("every surviving node"));
     for group in &undecided {
         say!(
             "Then find the newest replica of {0}, and run on its node: hotspare switchover {0}",
@@ -156,9 +165,8 @@ fn rejoin(name: &str) -> Result<Exit> {
         &forced,
         &format!("allowed the reinstalled node {name} to rejoin"),
     );
-    say!(
-        "{name} may rejoin. Copy {PATH} to every node, including {name}, and run `hotspare apply` there."
-    );
+    let advice = deployment_advice(&format!("every node, including {name},"));
+    say!("{name} may rejoin. {advice}.");
     let place = if config.quorum_disk(name).is_some() {
         "this node"
     } else {
@@ -204,10 +212,8 @@ fn restore_vote(votes: &[ClusterStatus]) -> Result<Exit> {
     forced.votes.push(me.clone());
     write_forced(&forced)?;
     log_decision(&forced, &format!("restored the vote of {me}"));
-    say!(
-        "{me} is a voter again. Copy {PATH} to every other node and run `hotspare apply` there before the \
-             next node rejoins."
-    );
+    let advice = deployment_advice("every other node");
+    say!("{me} is a voter again. {advice} before the next node rejoins.");
     apply::apply(call)
 }
 
@@ -403,7 +409,7 @@ fn record_promotion(
         &lost,
     );
     say!("{all}: the replica on {me} is now authoritative.");
-    say!("Run `hotspare push`, or copy {PATH} to every other node and run `hotspare apply` there.");
+    say!("{}.", deployment_advice("every other node"));
     Ok(())
 }
 

@@ -90,7 +90,9 @@ with subtest("the override survives a boot"):
 
 with subtest("the next step builds on it, and survives an unrelated switch"):
     gate = alpha.get_unit_property("cluster-lease.service", "InvocationID")
-    t.assertIn(BACK, alpha.succeed("hotspare force --back witness"))
+    advice = alpha.succeed("hotspare force --back witness")
+    t.assertIn(BACK, advice)
+    t.assertIn("nixos-rebuild switch", advice)
     t.assertEqual(missing_options(), [BACK])
     alpha.succeed(switch_command(unrelated["alpha"]), "test -e /etc/unrelated", "systemctl reload hotspare-leased")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
