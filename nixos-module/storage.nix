@@ -5,6 +5,7 @@
 {
   config,
   lib,
+  options,
   pkgs,
   ...
 }:
@@ -18,13 +19,35 @@ let
     fileSystemsOn
     ;
 
+  created = lib.filter (volume: volume.create) localVolumes;
+  backingOf = volume: volume.backings.${host} or volume.backing;
+  # Two nodes that disagree about importFrom wait for each other.
+  sourceOf = group: if group.importFrom == null then lib.head group.candidates else group.importFrom;
+
+  # A new replica is promoted only if its node alone is in sync. Otherwise no node could start the group again.
+  checkAddition =
+    volume:
+    let
+      inherit (volume) group name;
+      source = sourceOf cfg.groups.${group};
+      patterns = lib.escapeShellArg "volume \"${name}\"\nbacking \"${backingOf volume}\"";
+      isSafe = ''input | any(.groups[]?; .name == "${group}" and (.copies | . - ["${source}"] != [] and any(.[], "${source}"; . == "${host}"))) | not'';
+    in
+    lib.optionalString (lib.length (lib.attrNames cfg.groups.${group}.volumes) > 1) ''
+      if [ -e /etc/hotspare/cluster.kdl ] && ! ${pkgs.gnugrep}/bin/grep -qF ${patterns} /etc/hotspare/cluster.kdl &&
+        ! (${lib.getExe' cfg.package "hotspare"} status --json || true) | ${pkgs.jq}/bin/jq -en ${lib.escapeShellArg isSafe} > /dev/null; then
+        echo 'hotspare: cannot add volume ${name} to group ${group} unless only ${source} is in sync'
+        echo 'Follow "Add another volume" in nixos.md.'
+        exit 1
+      fi
+    '';
+
   createService =
     volume:
     let
-      backing = volume.backings.${host} or volume.backing;
-      inherit (cfg.groups.${volume.group}) candidates importFrom;
-      # Two nodes that disagree about importFrom wait for each other.
-      isFirst = host == (if importFrom == null then lib.head candidates else importFrom);
+      backing = backingOf volume;
+      inherit (cfg.groups.${volume.group}) candidates;
+      isFirst = host == sourceOf cfg.groups.${volume.group};
       arguments = [
         volume.name
         "--wait"
@@ -72,8 +95,9 @@ in
     environment.systemPackages = lib.optional (lib.any (
       volume: volume.luks.keyFile != null
     ) localVolumes) pkgs.cryptsetup;
-    systemd.services = lib.listToAttrs (
-      map createService (lib.filter (volume: volume.create) localVolumes)
-    );
+    systemd.services = lib.listToAttrs (map createService created);
+    system = lib.optionalAttrs (options.system ? preSwitchChecks) {
+      preSwitchChecks.hotspare-volumes = lib.concatMapStrings checkAddition created + "true";
+    };
   };
 }

@@ -5,9 +5,11 @@ from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
 DISK = "/var/lib/data.img"
 SIZE = 16 << 20
 VOLUME = '{ services.hotspare.groups.default.volumes.data = { backing = "/var/lib/data.img"; frontend = "socket"; create = true; }; }'
+MORE = '{ services.hotspare.groups.default.volumes.more = { backing = "/var/lib/more.img"; frontend = "socket"; create = true; port = 7410; }; }'
 nodes = (witness, alpha, beta)
 
-systems = testbed.store.build_documented_flake(testbed.generate_keys(), [LONG_LEASE, VOLUME])
+keys = testbed.generate_keys()
+systems, extended = (testbed.store.build_documented_flake(keys, [LONG_LEASE, VOLUME, module]) for module in ("{ }", MORE))
 testbed.install(systems)
 for name in ("alpha", "beta"):
     disk = testbed.machines[name].root / DISK.lstrip("/")
@@ -53,3 +55,20 @@ with subtest("it resyncs once an operator has chosen the other replica"):
     beta.succeed("hotspare volume create data --first --again; systemctl start hotspare-replicate@data")
     wait_until_healthy(beta)
     alpha.succeed("journalctl -u hotspare-create-data | grep 'ignoring --first'")
+
+with subtest("a second volume is refused while both candidates are in sync"):
+    for node in (alpha, beta):
+        node.succeed(f"truncate -s {SIZE} /var/lib/more.img")
+        t.assertIn("unless only alpha is in sync", node.fail(switch_command(extended[node.name])))
+
+with subtest("the documented steps add it"):
+    beta.succeed("hotspare switchover")
+    wait_until_healthy(alpha)
+    beta.succeed("systemctl stop hotspare-replicate@data")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync  *alpha$'")
+    for node in (witness, alpha):
+        node.succeed(switch_command(extended[node.name]))
+    alpha.succeed("systemctl start cluster-standby.target")
+    alpha.wait_until_succeeds("systemctl is-active hotspare-volume@more.service")
+    beta.succeed(switch_command(extended["beta"]))
+    wait_until_healthy(alpha)
