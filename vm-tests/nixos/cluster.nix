@@ -71,6 +71,8 @@ let
           "2001:db8:1::100" = [ "vip6" ];
         };
       };
+      # Scenarios look for unit names in systemd's messages, which by default have only descriptions.
+      environment.etc."systemd/system.conf.d/names.conf".text = "[Manager]\nStatusUnitFormat=combined\n";
       environment.systemPackages = [
         config.services.hotspare.package.lab
         pkgs.curl

@@ -1,6 +1,5 @@
 # A hand-over is announced: the successor's gate waits while the services of the holder still stop. What is announced is not
 # promised: whatever happens on the way, the lease goes by the proof or by its end, and nothing acts before it comes.
-# lab-nixos: yes
 import json
 
 SLOW = "[Service]\nExecStop=/bin/sh -c 'read _ < /run/let-go'\nTimeoutStopSec=60\n"

@@ -1,18 +1,20 @@
 # PostgreSQL of NixOS on a volume: what was committed before the power cut is there after it, on the other machine.
 # lab-machines: alpha beta
+from volumes import wait_equal
+
 start_all()
 alpha.wait_for_unit("hotspare-leased.service")
 beta.wait_for_unit("hotspare-leased.service")
 alpha.succeed("hotspare-replicate create data --first --format ext4")
 beta.succeed("hotspare-replicate create data")
 for machine in (alpha, beta):
-    machine.succeed("systemctl reset-failed; systemctl restart hotspare-replicate@data")
+    machine.succeed("systemctl reset-failed; systemctl start hotspare-replicate@data")
 
 with subtest("it starts on the volume"):
     alpha.wait_for_unit("postgresql.service")
     alpha.succeed("mountpoint /var/lib/postgresql")
     alpha.wait_until_succeeds("runuser -u postgres -- psql -c 'create table kept (n int)'")
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 2'")
+    wait_equal(alpha, beta)
     alpha.succeed("runuser -u postgres -- psql -c 'insert into kept select generate_series(1, 1000)'")
 
 with subtest("power cut: every committed row is on the other machine"):
@@ -22,9 +24,8 @@ with subtest("power cut: every committed row is on the other machine"):
 
 with subtest("cut off from everything while somebody commits: what was acknowledged is on the other machine, and both copies are equal afterwards"):
     alpha.start()
-    equal = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 2'"
-    beta.wait_until_succeeds(equal)
-    beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
+    alpha.wait_for_unit("cluster-standby.target")
+    wait_equal(beta, alpha)
     beta.succeed("systemctl start commits")
     beta.wait_until_succeeds("test $(cat /tmp/acknowledged) -gt 1100")
     beta.block()
@@ -32,5 +33,5 @@ with subtest("cut off from everything while somebody commits: what was acknowled
     number = beta.wait_until_succeeds("! systemctl is-active -q commits && cat /tmp/acknowledged").strip()
     t.assertEqual(alpha.wait_until_succeeds(f"runuser -u postgres -- psql -Atc 'select count(*) from kept where n <= {number}'").strip(), number)
     beta.unblock()
-    alpha.wait_until_succeeds(equal)
+    wait_equal(alpha, beta)
     alpha.succeed("hotspare-replicate verify data")
