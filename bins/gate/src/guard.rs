@@ -7,6 +7,7 @@
 //! socket. It sleeps until the next step and rereads the page before acting. The lease client may wake it earlier.
 
 use crate::addresses::Addresses;
+use crate::lease_client::LeaseClient;
 use crate::slice::Slice;
 use hotspare_address::InterfaceAddress;
 use hotspare_core::lease::LeaseTerm;
@@ -14,19 +15,14 @@ use hotspare_core::{Incarnation, Timestamp, Timetable};
 use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::reset::reboot;
 use hotspare_daemon::{Priority, clock, message_id, notify, record};
+use hotspare_host::paths::LEASED;
 use hotspare_local::page::PageReader;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
-use std::io::Read;
 use std::os::fd::AsFd;
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// How often the page is polled between steps, mainly to feed the watchdog. The steps themselves have exact timers.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The poll interval after the lease client has restarted and can no longer notify the gate of an early release.
-const POLL_INTERVAL_DISCONNECTED: Duration = Duration::from_millis(250);
 /// How long killed processes may take to exit if the lease had already expired when the gate woke up.
 const EXIT_TIMEOUT_AFTER_FREEZE: Duration = Duration::from_secs(5);
 
@@ -146,7 +142,7 @@ pub struct WakeSources {
     pub signals: SignalFd,
     pub timer: Timer,
     /// Any data from the lease client triggers a reread of the page. The deadline is enforced without it, too.
-    pub lease_client: Option<UnixStream>,
+    pub lease_client: LeaseClient,
 }
 
 /// Enforces one lease term, with all resources opened in advance.
@@ -224,14 +220,9 @@ impl Guard {
                         );
                     }
 
-                    let interval = if self.wake.lease_client.is_some() {
-                        POLL_INTERVAL
-                    } else {
-                        POLL_INTERVAL_DISCONNECTED
-                    };
-                    if let Some(end) = self
-                        .sleep(until.min(clock::now().boot + hotspare_core::time::nanos(interval)))
-                    {
+                    let now = clock::now().boot;
+                    let next_poll = self.wake.lease_client.maintain(LEASED.as_ref(), now);
+                    if let Some(end) = self.sleep(until.min(next_poll)) {
                         return end;
                     }
                 }
@@ -319,8 +310,8 @@ impl Guard {
         let lease_client = self
             .wake
             .lease_client
-            .as_ref()
-            .map_or(self.wake.timer.as_fd(), AsFd::as_fd);
+            .fd()
+            .unwrap_or(self.wake.timer.as_fd());
         let mut ready = [
             self.wake.signals.as_fd(),
             self.wake.timer.as_fd(),
@@ -331,18 +322,8 @@ impl Guard {
             return None;
         }
 
-        self.wake
-            .lease_client
-            .take_if(|lease_client| !is_connected(lease_client));
+        self.wake.lease_client.receive();
         StopReason::next(&self.wake.signals)
-    }
-}
-
-/// Discards pending notifications and returns whether the lease client is still connected.
-fn is_connected(lease_client: &mut UnixStream) -> bool {
-    match lease_client.read(&mut [0; 256]) {
-        Ok(length) => length > 0,
-        Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
     }
 }
 
@@ -411,20 +392,6 @@ mod tests {
             raw: at(1600).raw,
         };
         assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1800).boot));
-    }
-
-    #[test]
-    fn detects_a_disconnected_lease_client() {
-        let (mut lease_client, mut client) = UnixStream::pair().unwrap();
-        lease_client.set_nonblocking(true).unwrap();
-        assert!(
-            is_connected(&mut lease_client),
-            "an idle connection is still open"
-        );
-        std::io::Write::write_all(&mut client, b"look").unwrap();
-        assert!(is_connected(&mut lease_client) && is_connected(&mut lease_client));
-        drop(client);
-        assert!(!is_connected(&mut lease_client));
     }
 
     #[test]

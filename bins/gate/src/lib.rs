@@ -13,6 +13,7 @@ mod backstop;
 mod cleanup;
 mod enter;
 mod guard;
+mod lease_client;
 mod premount;
 mod prove;
 mod replica;
@@ -38,6 +39,7 @@ use hotspare_host::systemctl::value;
 use hotspare_host::{files, paths, wait};
 use hotspare_local::page::PageReader;
 use hotspare_local::{Client, ControlReply, ControlRequest, gate_files, mount_point};
+use lease_client::LeaseClient;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -166,6 +168,11 @@ fn guard(args: &Args) -> Result<Exit> {
         .try_clone()
         .and_then(|lease_client| lease_client.set_nonblocking(true).map(|()| lease_client))
         .ok();
+    let reattach = ControlRequest::Reattach {
+        group: args.group.clone(),
+        incarnation: prove::incarnation_of(&term),
+    };
+    let lease_client = LeaseClient::new(lease_client, &reattach);
     let page = open_page(group)?;
     let slice = replica::cover(
         slice.with_external_cgroups(gate_files::external_cgroups(group)),

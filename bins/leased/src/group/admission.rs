@@ -85,9 +85,11 @@ impl GroupDriver {
         }
     }
 
-    /// Accepts the holder of a lock back after this daemon has restarted, if its term continues.
+    /// Accepts a guard back after this daemon has restarted, if its term continues.
     pub fn reattach(&mut self, client: &Client, term: &IncarnationJson) {
-        if self.config.is_lock()
+        // The gate of a group that has become a lock must not pass for a job.
+        let has_gate = file(&self.config.name, "claim").exists();
+        if has_gate != self.config.is_lock()
             && !self.guard.is_attached()
             && self.lease.is_claimed()
             && self.is_current(term)
@@ -141,7 +143,7 @@ impl GroupDriver {
         gone.then_some(Input::StopProof { incarnation, how })
     }
 
-    /// Detects a dead gate by its cgroup, because a restarted daemon has no connection to it.
+    /// Detects a dead gate by its cgroup, because a restarted daemon may have no connection to it.
     pub fn notice_gate(&mut self, now: Timestamp) {
         let unknown =
             !self.guard.is_attached() && self.gate_gone().is_none() && !self.config.is_lock();
