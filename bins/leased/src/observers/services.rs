@@ -17,9 +17,11 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use zbus::{OwnedVariant, Proxy};
 
-const UNIT_INTERFACE: &str = "org.freedesktop.systemd1.Unit";
+pub const UNIT_INTERFACE: &str = "org.freedesktop.systemd1.Unit";
 
-async fn proxy(manager: &Manager, unit: &str) -> Outcome<Proxy<'static>> {
+pub type PropertiesChanged = (String, HashMap<String, OwnedVariant>, Vec<String>);
+
+pub async fn proxy(manager: &Manager, unit: &str) -> Outcome<Proxy<'static>> {
     let path = manager.load_unit(unit).await?;
     let connection = manager.inner().connection();
     Ok(Proxy::new(
@@ -49,6 +51,14 @@ fn is_intended_exit(properties: &Unit, last: &LastInvocation, came_up: bool) -> 
             .contains(&last.status),
         _ => false,
     }
+}
+
+/// Returns whether [`describe`] needs a property. A service has several hundred.
+fn is_described(key: &str) -> bool {
+    const KEYS: &str = "ExecMainPID ExecMainStatus Id InvocationID MainPID NotifyAccess \
+        RemainAfterExit RestartForceExitStatus Result RuntimeMaxUSec Slice SubState \
+        TimeoutStartUSec TriggeredBy Type";
+    key.ends_with("TimestampMonotonic") || KEYS.split(' ').any(|it| it == key)
 }
 
 fn describe(properties: &Unit, sockets: &[SocketAddr]) -> Service {
@@ -157,11 +167,11 @@ async fn follow_service(
     let proxy = proxy(&manager, &service.unit).await?;
     let mut signals = proxy.receive_signal("PropertiesChanged").await?;
     let mut properties = read(&proxy).await?;
+    properties.0.retain(|key, _| is_described(key));
     let _ = states.send(describe(&properties, &service.sockets));
 
     while let Some(signal) = signals.next().await {
-        let (interface, changed, _): (String, HashMap<String, OwnedVariant>, Vec<String>) =
-            signal.body().deserialize()?;
+        let (interface, changed, _): PropertiesChanged = signal.body().deserialize()?;
         properties.0.extend(changed);
         // systemd signals the service's interface first, so the state is consistent only now.
         if interface == UNIT_INTERFACE {

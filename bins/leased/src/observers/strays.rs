@@ -65,10 +65,7 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
             continue;
         };
         if let Change::State(unit, state) = change? {
-            let active = state
-                .get()
-                .await
-                .is_ok_and(|state| state == "active" || state == "reloading");
+            let active = state == "active" || state == "reloading";
             group.report(GroupEvent::UnitState { unit, active }).await?;
         }
         tokio::time::sleep(SETTLE_TIME).await;

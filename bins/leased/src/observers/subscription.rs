@@ -1,17 +1,20 @@
 //! The signals and proxies through which the observers follow systemd.
 
+use super::services::{PropertiesChanged, UNIT_INTERFACE, proxy};
 use super::{Outcome, Stopped};
 use futures_util::StreamExt;
-use futures_util::stream::{BoxStream, SelectAll};
+use futures_util::stream::{BoxStream, SelectAll, unfold};
 use hotspare_bus::systemd::{ManagerProxy, ReloadingStream, ServiceProxy, UnitProxy};
-use zbus::OwnedObjectPath;
-use zbus::proxy::{CacheProperties, PropertyChanged, PropertyStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use zbus::proxy::CacheProperties;
+use zbus::{OwnedObjectPath, OwnedVariant, Proxy};
 
 pub type Manager = ManagerProxy<'static>;
 
 pub enum Change {
     /// The named unit has a new state. Its initial state also arrives as a change.
-    State(String, PropertyChanged<'static, String>),
+    State(String, String),
     Reloading,
     Reloaded,
 }
@@ -20,6 +23,7 @@ pub enum Change {
 pub struct Subscription {
     reloads: ReloadingStream,
     states: SelectAll<BoxStream<'static, Change>>,
+    followers: JoinSet<Outcome>,
 }
 
 impl Subscription {
@@ -27,30 +31,33 @@ impl Subscription {
         Ok(Self {
             reloads: manager.receive_reloading().await?,
             states: SelectAll::new(),
+            followers: JoinSet::new(),
         })
     }
 
     /// Adds the `ActiveState` of a unit.
     pub async fn watch(&mut self, manager: &Manager, name: &str) -> Outcome {
-        let path = manager.load_unit(name).await?;
-        let unit = UnitProxy::builder(manager.inner().connection())
-            .path(path)
-            .build()
-            .await?;
-        self.add(name.into(), unit.receive_active_state_changed().await);
-        Ok(())
+        self.add(manager, name, "ActiveState").await
     }
 
-    pub fn add(&mut self, unit: String, states: PropertyStream<'static, String>) {
-        self.states.push(
-            states
-                .map(move |state| Change::State(unit.clone(), state))
-                .boxed(),
-        );
+    /// Adds a string property of a unit. Only its latest value is kept.
+    pub async fn add(&mut self, manager: &Manager, name: &str, key: &'static str) -> Outcome {
+        let (sender, latest) = watch::channel(String::new());
+        let unit = proxy(manager, name).await?;
+        self.followers.spawn(follow(unit, key, sender));
+
+        let changes = unfold((name.to_owned(), latest), |(name, mut latest)| async move {
+            latest.changed().await.ok()?;
+            let change = Change::State(name.clone(), latest.borrow_and_update().clone());
+            Some((change, (name, latest)))
+        });
+        self.states.push(changes.boxed());
+        Ok(())
     }
 
     pub fn forget_units(&mut self) {
         self.states.clear();
+        self.followers = JoinSet::new();
     }
 
     /// Waits for a change. Cancelling this loses none.
@@ -66,6 +73,21 @@ impl Subscription {
         } else {
             Change::Reloaded
         })
+    }
+}
+
+/// Follows one property. A property stream of zbus would fetch and cache all of them.
+async fn follow(unit: Proxy<'static>, key: &'static str, latest: watch::Sender<String>) -> Outcome {
+    let mut signals = unit.receive_signal("PropertiesChanged").await?;
+    let mut value: Option<OwnedVariant> = unit.call("Get", &(UNIT_INTERFACE, key)).await.ok();
+    loop {
+        if let Some(state) = value.and_then(|value| String::try_from(value).ok()) {
+            latest.send_replace(state);
+        }
+
+        let signal = signals.next().await.ok_or(Stopped::Closed)?;
+        let (_, mut changed, _): PropertiesChanged = signal.body().deserialize()?;
+        value = changed.remove(key);
     }
 }
 
