@@ -41,6 +41,7 @@ fn monitor(args: args::Args) -> Result<Exit> {
         disks: disks::DiskMonitor::new(Path::new("/sys")),
         network: Default::default(),
         parsed: None,
+        mount_owners: BTreeSet::new(),
     };
 
     loop {
@@ -114,6 +115,8 @@ struct Sampler {
     network: network::NetworkMonitor,
     /// Parsing many groups takes longer than all checks.
     parsed: Option<Config>,
+    /// The groups that have or had mounts. Their units can outlive the configuration.
+    mount_owners: BTreeSet<String>,
 }
 
 impl Sampler {
@@ -124,7 +127,9 @@ impl Sampler {
             .parsed
             .take()
             .filter(|it| digest.is_ok_and(|digest| digest == it.digest));
-        self.parsed = unchanged.or_else(node::config);
+        self.parsed = unchanged.or_else(|| {
+            node::config().inspect(|it| self.mount_owners.extend(mounts::owners(&it.groups)))
+        });
         let here = self
             .parsed
             .as_ref()
@@ -136,7 +141,7 @@ impl Sampler {
 
         let mut found = machine::sample();
         found.extend(self.clock.sample());
-        found.extend(mounts::sample(&groups));
+        found.extend(mounts::sample(&groups, &self.mount_owners));
         let mounts = space::mounts(&mount_points(&groups));
         found.extend(usage::demote_unused(
             space::sample(&mounts),

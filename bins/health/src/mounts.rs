@@ -5,10 +5,20 @@ use hotspare_daemon::foreign_mounts::MountTable;
 use hotspare_local::health::Finding;
 use hotspare_node::node;
 use hotspare_units::mounts::with_devices;
+use std::collections::BTreeSet;
 
-pub fn sample(groups: &[&Group]) -> Vec<Finding> {
+/// Names the groups that have mounts, as configured or as they run.
+pub fn owners(groups: &[Group]) -> Vec<String> {
+    let running = node::as_generated(groups.iter());
+    let all = groups.iter().chain(&running);
+    all.filter(|group| !with_devices(group).is_empty())
+        .map(|group| group.name.clone())
+        .collect()
+}
+
+pub fn sample(groups: &[&Group], owners: &BTreeSet<String>) -> Vec<Finding> {
     let mut groups = groups.to_vec();
-    groups.retain(|group| !with_devices(group).is_empty());
+    groups.retain(|group| owners.contains(&group.name));
     if groups.is_empty() {
         return Vec::new();
     }
