@@ -1,6 +1,7 @@
-# 64 nodes and 64 groups, each with three candidates, an address and a service: how long until all run, what a node uses at rest, and how long the
+# 64 (or MANY) nodes and as many groups, each with three candidates, an address and a service: how long until all run, what a node uses at rest, and how long the
 # groups are out that a dead node led. Fails if a group moves at rest, runs twice or doesn't come back.
 import json
+import os
 import re
 import time
 from pathlib import Path
@@ -8,7 +9,7 @@ from pathlib import Path
 from machine import until
 from nspawn import NETWORKS, Nspawn, sh
 
-NODES, VOTERS, REST = 64, 5, 10
+NODES, VOTERS, REST = int(os.environ.get("MANY") or 64), 5, 10
 SERVICE = "[Service]\nExecStart=sleep infinity\n"
 names = [f"n{number:02}" for number in range(1, NODES + 1)]
 work = alpha.root.parent.parent
@@ -123,7 +124,7 @@ try:
         for victim in victims:
             victim.crash()
         all_led(30)
-        log.info(f"{many_die} of {NODES} nodes lost their power: {len(groups)} groups ran elsewhere after {time.monotonic() - began:.1f} s")
+        log.info(f"{len(victims)} of {NODES} nodes lost their power: {len(groups)} groups ran elsewhere after {time.monotonic() - began:.1f} s")
 finally:
     for machine in many:
         if machine.process:
