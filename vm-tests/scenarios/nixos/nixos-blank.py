@@ -62,13 +62,24 @@ with subtest("a second volume is refused while both candidates are in sync"):
         t.assertIn("unless only alpha is in sync", node.fail(switch_command(extended[node.name])))
 
 with subtest("the documented steps add it"):
-    beta.succeed("hotspare switchover")
-    wait_until_healthy(alpha)
+    alpha.succeed("echo from-alpha | dd of=/var/lib/more.img conv=notrunc,fsync")
+    beta.succeed("hotspare switchover", timeout=30)
+    wait_until_healthy(alpha, timeout=30)
     beta.succeed("systemctl stop hotspare-replicate@data")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync  *alpha$'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync  *alpha$'", timeout=20)
     for node in (witness, alpha):
-        node.succeed(switch_command(extended[node.name]))
-    alpha.succeed("systemctl start cluster-standby.target")
-    alpha.wait_until_succeeds("systemctl is-active hotspare-volume@more.service")
-    beta.succeed(switch_command(extended["beta"]))
-    wait_until_healthy(alpha)
+        node.succeed(switch_command(extended[node.name]), timeout=40)
+    alpha.require_unit_state("hotspare-create-more.service")
+
+with subtest("the group restarts with both volumes"):
+    alpha.succeed("systemctl start cluster-standby.target", timeout=20)
+    alpha.wait_for_unit("hotspare-volume@more.service", timeout=30)
+    alpha.wait_for_unit("cluster-up.service", timeout=20)
+
+with subtest("the standby copies the new volume and can take over"):
+    beta.succeed(switch_command(extended["beta"]), timeout=40)
+    wait_until_healthy(alpha, timeout=30)
+    alpha.crash()
+    beta.wait_for_unit("cluster-up.service", timeout=30)
+    beta.require_unit_state("hotspare-volume@more.service")
+    t.assertEqual(beta.succeed("head -n 1 /var/lib/more.img"), "from-alpha\n")

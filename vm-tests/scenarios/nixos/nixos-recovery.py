@@ -1,4 +1,4 @@
-# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` outlasts boots and switches.
+# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` outlasts boots, switches and rollbacks.
 # lab-slow: yes
 import re
 
@@ -17,6 +17,7 @@ OWN_FILE = """{ config, pkgs, ... }: {
 ADDED_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/persist/cache.img"; frontend = "socket"; port = %s; }; }'
 LOST = 'services.hotspare.forced = { count = 1; reason = "a fire destroyed both machines"; lost = [ "beta" "witness" ]; };'
 BACK = LOST.replace("};", 'back = [ "witness" ]; };')
+VOTES = BACK.replace("};", 'votes = [ "witness" ]; };')
 UNRELATED = '{ environment.etc.unrelated.text = "new"; }'
 nodes = (witness, alpha, beta)
 keys = testbed.generate_keys(KEY)
@@ -30,8 +31,15 @@ def missing_options():
     return re.findall(r"services\.hotspare\..*", alpha.execute("hotspare status 2>/dev/null")[1])
 
 
+def assert_alpha_is_undisturbed():
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'", timeout=10)
+    alpha.require_unit_state("cluster-up.service")
+    t.assertEqual(alpha.get_unit_property("cluster-lease.service", "InvocationID"), gate)
+
+
 systems, moved_port, own_port, unrelated = build(), build(ADDED_VOLUME % "null"), build(ADDED_VOLUME % 7410), build(UNRELATED)
 forced = build(f"{{ {BACK} }}")
+restored = build(f"{{ {VOTES} }}")
 testbed.install(systems)
 
 with subtest("a switch succeeds before the volume has been created"):
@@ -92,7 +100,6 @@ with subtest("the next step builds on it, and survives an unrelated switch"):
     gate = alpha.get_unit_property("cluster-lease.service", "InvocationID")
     advice = alpha.succeed("hotspare force --back witness")
     t.assertIn(BACK, advice)
-    t.assertIn("nixos-rebuild switch", advice)
     t.assertEqual(missing_options(), [BACK])
     alpha.succeed(switch_command(unrelated["alpha"]), "test -e /etc/unrelated", "systemctl reload hotspare-leased")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
@@ -107,3 +114,37 @@ with subtest("the printed option ends the emergency without a restart of the gro
     alpha.wait_until_succeeds("cmp /etc/hotspare/cluster.kdl /etc/hotspare/last-good")
     t.assertEqual(missing_options(), [])
     t.assertEqual(alpha.get_unit_property("cluster-lease.service", "InvocationID"), gate)
+
+with subtest("a lost voter is reinstalled with the printed option"):
+    witness.wait_for_unit("hotspare-arbiter.service", timeout=30)
+    witness.execute("systemctl is-system-running --wait")
+    witness.succeed("systemctl stop hotspare-arbiter hotspare-keep; rm -r /var/lib/hotspare* /etc/hotspare/last-good")
+    witness.succeed(f"ln -sfT {forced['witness']} /nix/var/nix/profiles/system")
+    witness.reboot()
+    assert_alpha_is_undisturbed()
+
+with subtest("a rollback does not undo the override"):
+    t.assertIn(BACK, alpha.succeed(switch_command(unrelated["alpha"]), timeout=40))
+    t.assertEqual(missing_options(), [BACK])
+    assert_alpha_is_undisturbed()
+
+with subtest("a lost candidate that boots its old generation gets no vote, even after the survivor has booted one too"):
+    beta.start()
+    alpha.reboot()
+    alpha.wait_for_unit("cluster-up.service", timeout=40)
+    gate = alpha.get_unit_property("cluster-lease.service", "InvocationID")
+    t.assertEqual(missing_options(), [BACK])
+    beta.wait_for_unit("hotspare-leased.service", timeout=20)
+    beta.log(beta.fail("sleep 12; hotspare status"))  # outlasts the boot grace period
+    t.assertEqual(beta.get_unit_property("cluster-lease.service", "ActiveEnterTimestampMonotonic"), "0")
+    assert_alpha_is_undisturbed()
+
+with subtest("the reinstalled voter regains its vote with the option that it prints"):
+    advice = witness.wait_until_succeeds("hotspare force --vote", timeout=70)
+    for node in (alpha, witness):
+        node.succeed(switch_command(restored[node.name]), timeout=40)
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha, witness (quorum)'", timeout=20)
+    t.assertEqual(missing_options(), [])
+    assert_alpha_is_undisturbed()
+    t.assertIn(VOTES, advice)
+    t.assertIn("nixos-rebuild switch", advice)
