@@ -214,6 +214,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
         let mut from_disk = None;
         // Neither a status nor the next instance may see a register that is not durable.
         let is_durable = !clusters.iter().any(ClusterVoter::is_writing);
+        let mut has_written = false;
         let arrived = tokio::select! {
             biased;
             _ = terminate.recv(), if is_durable => return Ok(Exit::Done),
@@ -223,7 +224,10 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
                 from_disk = Some(received.context(Exit::OsErr, "the socket for the quorum disk failed")?);
                 None
             }
-            () = effects::WRITTEN.notified() => None,
+            () = effects::WRITTEN.notified() => {
+                has_written = true;
+                None
+            }
             () = answer_status(control.as_mut(), &clusters), if is_durable => {
                 tokio::task::yield_now().await; // polls the sockets before the next query
                 None
@@ -261,7 +265,10 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
                 sockets[socket].1.send(&bytes, &to);
             }
         }
-        notify::ping_watchdog();
+        // The watchdog also covers a write that hangs.
+        if is_durable || has_written {
+            notify::ping_watchdog();
+        }
     }
 }
 
