@@ -191,7 +191,7 @@ impl ClusterVoter {
                 return Ok(out);
             }
         };
-        if frames.iter().any(Frame::uses_cluster_link) {
+        if frames.is_empty() || frames.iter().any(Frame::uses_cluster_link) {
             routes.learn(since, from, source);
         }
         if !from_client {

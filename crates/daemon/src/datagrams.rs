@@ -7,9 +7,9 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The receive buffer that is requested, in bytes, which the kernel doubles. It is the default of `net.core.rmem_max`,
-/// so that no host needs tuning.
-const RECEIVE_BUFFER: usize = 212_992;
+/// The receive buffer that is requested, in bytes. The default limit of `net.core.rmem_max` is enough, except for peers
+/// up to 0.4.0, which send a datagram for each report.
+const RECEIVE_BUFFER: usize = 1 << 20;
 
 /// A daemon's offset from the cluster's base port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -58,7 +58,7 @@ impl Daemon {
                 );
             }
         };
-        if frames.iter().any(Frame::uses_cluster_link) {
+        if frames.is_empty() || frames.iter().any(Frame::uses_cluster_link) {
             routes.learn(now, from, source);
         }
         self.handle_frames(now, from, from_voter, frames, out);
