@@ -117,7 +117,7 @@ pub enum ControlRequest {
         ask: bool,
         wait: bool,
     },
-    /// Sent by `hotspare-lease hold` after the daemon has restarted, to keep its lease term. The reply is
+    /// Sent by a gate or `hotspare-lease hold` after the daemon has restarted, to keep its lease term. The reply is
     /// [`ControlReply::Held`] or [`ControlReply::Error`].
     Reattach {
         group: String,

@@ -11,6 +11,7 @@ use hotspare_core::lease::Lease;
 use hotspare_core::{Epoch, Timestamp};
 use hotspare_daemon::clock;
 use std::collections::BTreeSet;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Delay before the cleanup is requested again.
@@ -36,6 +37,8 @@ pub struct StrayTracker {
     closed: Option<Timestamp>,
     /// The group has had a primary at least once. This survives reboots.
     had_primary: bool,
+    /// The thread that stores `had_primary`. The cleanup reads that file, so it must wait.
+    writer: Option<JoinHandle<()>>,
     /// Units that were added to the configuration during this epoch. They start at the next switchover.
     deferred: Option<(Epoch, BTreeSet<String>)>,
 }
@@ -81,11 +84,13 @@ impl StrayTracker {
                     request_reconcile(); // the mount points can now be write-protected
                 }
             };
-            if crate::background::spawn("led", write.clone()).is_err() {
+            self.writer = crate::background::spawn("led", write.clone()).ok();
+            if self.writer.is_none() {
                 write();
             }
         }
-        self.had_primary
+        self.writer.take_if(|writer| writer.is_finished());
+        self.had_primary && self.writer.is_none()
     }
 
     /// Returns whether the last scans have found `unit` not to be active.
