@@ -7,7 +7,9 @@ IN_SLICE = "grep cluster-default.slice /proc/$(systemctl show -P MainPID nginx.s
 for node in (alpha, beta):
     node.start()
     node.succeed("systemctl is-system-running --wait")
-    node.succeed(f"systemctl stop {DAEMONS} hotspare-keep.service hotspare-reconcile.service hotspare-enter.service cluster-standby.target")
+    node.succeed(f"systemctl stop {DAEMONS} hotspare-keep.service hotspare-enter.service cluster-standby.target")
+    # A pending request would start these services again, which would gate nginx or reload systemd.
+    node.succeed("systemctl stop hotspare-{reconcile,refresh}.path; systemctl stop hotspare-{reconcile,refresh}.service")
     node.succeed("rm -rf /etc/hotspare/last-good /var/lib/hotspare-keep/last-good /etc/systemd/system.control/nginx.service.d")
     node.succeed("mv /etc/hotspare/cluster.kdl /root/cluster.kdl; systemctl daemon-reload")
     # The NixOS module makes this file a condition of the service. The next reload replaces it.
