@@ -9,7 +9,7 @@ from nspawn import sh
 
 CONFIG = "etc/hotspare/cluster.kdl"
 SETTINGS = '    outage-budget "4s"; hold-down "1s"; boot-grace "2s"\n    candidates'
-for language, _, file, indented in BLOCK.findall((REPO / "docs/replicas.md").read_text()):
+for language, _, file, indented in BLOCK.findall((REPO / "docs/internals/replica-scripts.md").read_text()):
     text = APT_INSTALL.sub("", textwrap.dedent(indented))
     for node in (alpha, beta, witness):
         if language == "kdl":
