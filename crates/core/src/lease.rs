@@ -626,6 +626,7 @@ impl Lease {
             .retransmissions
             .iter()
             .map(|(at, _)| at.boot)
+            .chain(self.fence_wake())
             .fold(wake, u64::min);
         let phase = match &self.phase {
             Phase::Watching => self.bid_wake(),

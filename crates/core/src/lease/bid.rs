@@ -348,10 +348,14 @@ impl Lease {
         }
     }
 
-    /// Resends a parked bid immediately.
+    /// Resends a parked bid immediately. One that a voter has refused is replaced, because the holder's voter may be
+    /// off, so that the bid would neither win nor lose.
     pub(super) fn resend_bid(&mut self) {
         if let Phase::Bidding(bid) = &mut self.phase {
             bid.proposal.next_send = self.now;
+            if bid.proposal.is_outbid() {
+                self.start_bid(false);
+            }
         }
     }
 

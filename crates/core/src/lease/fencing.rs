@@ -154,7 +154,23 @@ impl Lease {
         })
     }
 
+    /// Returns when the holder counts as unreachable, unless it already does. The next poll could be too late to
+    /// shorten its lease. A fence pair does not race against the lease.
+    pub(super) fn fence_wake(&self) -> Option<u64> {
+        let config = self.config.fence.filter(|config| !config.votes)?;
+        let LeaseView::Live(live) = self.lease_view() else {
+            return None;
+        };
+        let since = self.silent_since(live.holder, config);
+        let due = since.plus(config.silence + config.delay).boot + 1;
+        (due > self.now.boot).then_some(due)
+    }
+
     fn is_peer_unreachable(&self, node: NodeId, config: FenceConfig) -> bool {
+        self.now.longest_since(self.silent_since(node, config)) > config.silence + config.delay
+    }
+
+    fn silent_since(&self, node: NodeId, config: FenceConfig) -> Timestamp {
         // F7: a pair needs the peer's vote, for which its hellos are no substitute.
         let refuses = self
             .voters
@@ -166,8 +182,6 @@ impl Lease {
             .get(&node)
             .filter(|_| hellos_count)
             .map_or(self.started, |peer| peer.last_seen);
-        let long_ago =
-            |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
         let back = self
             .voters
@@ -180,10 +194,10 @@ impl Lease {
             .as_ref()
             .filter(|_| !self.config.automatic)
             .map(|pending| pending.since);
-        long_ago(last_seen)
-            && requested.is_none_or(long_ago)
-            && back.is_none_or(long_ago)
-            && voted.is_none_or(long_ago)
+        [requested, back, voted]
+            .into_iter()
+            .flatten()
+            .fold(last_seen, Timestamp::later)
     }
 
     /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).

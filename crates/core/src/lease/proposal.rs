@@ -84,6 +84,11 @@ impl Proposal {
         voters.saturating_sub(self.refused.len()) < majority
     }
 
+    /// Returns whether a voter will never promise this ballot.
+    pub fn is_outbid(&self) -> bool {
+        self.accept.is_none() && !self.refused.is_empty()
+    }
+
     /// Returns whether the promises are older than one lease (H10). Register recovery relies on this limit (V8).
     pub fn is_stale(&self, now: Timestamp, lease: Duration) -> bool {
         self.accept.is_none()

@@ -2,9 +2,10 @@
 
 use super::fixture::*;
 use crate::NodeId;
+use crate::ballot::Ballot;
 use crate::copies::NodeSet;
-use crate::lease::{Command, FenceConfig, Input, Lease, LeaseConfig};
-use crate::message::FenceProof;
+use crate::lease::{Command, Event, FenceConfig, Input, Lease, LeaseConfig};
+use crate::message::{FenceProof, ToVoter};
 use std::time::Duration;
 
 fn all() -> NodeSet {
@@ -83,6 +84,49 @@ fn f1_a_proof_ends_the_wait_for_the_lease() {
         cluster.primary_node(),
         Some(B),
         "the lease would have run for 350 ms more"
+    );
+}
+
+#[test]
+fn f1_a_proof_also_helps_if_the_holder_has_just_outbid_the_standby() {
+    // The standby's ballot ages, so the power fails at each point of a lease.
+    for offset in (0..1200).step_by(100) {
+        let mut cluster = led_by_a();
+        cluster.run(offset);
+        let refresh = ToVoter::Prepare {
+            ballot: Ballot {
+                counter: 100,
+                node: A,
+                nonce: 0,
+            },
+            park: false,
+            fenced: None,
+        };
+        let witness = cluster.voters.get_mut(&VOTERS[2]).unwrap();
+        witness.handle(cluster.now, A, refresh);
+        let target = power_cut(&mut cluster);
+        cluster.partitioned.insert(VOTERS[0]);
+
+        cluster.run(750);
+        assert_eq!(fence_actions(&cluster).len(), 1);
+        assert_eq!(cluster.primary_node(), None);
+        let proven = true;
+        cluster.input(B, Input::FenceEnded { target, proven });
+        cluster.run(20);
+        assert_eq!(cluster.primary_node(), Some(B), "after {offset} ms");
+    }
+}
+
+#[test]
+fn fencing_does_not_wait_for_the_next_poll() {
+    let mut cluster = led_by_a();
+    power_cut(&mut cluster);
+    cluster.run(850);
+    let is_punctual = |event: &Event| matches!(event, Event::FenceStarted { silent, .. } if silent.as_millis() <= 710);
+    assert!(
+        cluster.when(B, is_punctual).is_some(),
+        "{:?}",
+        cluster.reported(B)
     );
 }
 
