@@ -92,7 +92,7 @@ struct Target {
     net: IpNetwork,
     source: Option<IpAddr>,
     check: Check,
-    /// The other nodes' own addresses on this network.
+    /// The peers' own addresses on this network. Other nodes would not answer an echo request.
     neighbours: BTreeMap<NodeId, IpAddr>,
     references: BTreeMap<IpAddr, Check>,
     /// The latest result of every node, including this one, and the round in which it arrived.
@@ -147,7 +147,7 @@ impl<N: Network> Monitor<N> {
             .voting_nodes()
             .map(|name| NodeId::from_name(name))
             .filter(|_| candidates.contains(&me));
-        let peers = voters
+        let peers: BTreeSet<NodeId> = voters
             .chain(candidates.iter().copied())
             .filter(|node| *node != me)
             .collect();
@@ -158,7 +158,7 @@ impl<N: Network> Monitor<N> {
         };
 
         let target = |net: IpNetwork| {
-            let others = config.nodes.iter().filter(|node| node.id != me);
+            let others = config.nodes.iter().filter(|node| peers.contains(&node.id));
             let neighbours = others.filter_map(|node| {
                 Some((node.id, node.link_addresses().find(|ip| net.contains(*ip))?))
             });
@@ -183,13 +183,13 @@ impl<N: Network> Monitor<N> {
             network,
             me,
             candidates,
-            peers,
             targets: group
                 .addresses
                 .iter()
                 .filter_map(service_network)
                 .map(target)
                 .collect(),
+            peers,
             interval: INTERVAL * items.div_ceil(ITEMS_PER_INTERVAL).clamp(1, 4) as u32,
             round: 0,
             next_round: Duration::ZERO,

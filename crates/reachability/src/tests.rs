@@ -525,3 +525,29 @@ fn loss_that_follows_the_service_moves_it_from_each_node_only_once() {
         cluster.monitors[standby].set_role(cluster.now, Role::Serving);
     }
 }
+
+#[test]
+fn nodes_outside_the_group_add_no_checks() {
+    let packets = |bystanders: usize| {
+        let mut cluster = Cluster::start(Switch::default());
+        for host in 20..20 + bystanders {
+            let mut node = cluster.config.nodes[WITNESS].clone();
+            node.name = format!("node{host}");
+            node.id = NodeId::from_name(&node.name);
+            node.links = vec![hotspare_config::Link::Address(ip(host))];
+            cluster.config.nodes.push(node);
+        }
+        let port = Port {
+            host: BETA,
+            switch: cluster.switch.clone(),
+            replies: Vec::new(),
+        };
+        let (config, me) = (&cluster.config, NodeId::from_name(NAMES[BETA]));
+        cluster.monitors[BETA] = Monitor::new(config, &config.groups[0], me, port);
+
+        cluster.switch.borrow_mut().dead.push(BETA);
+        cluster.run(10);
+        cluster.switch.borrow().packets
+    };
+    assert_eq!(packets(60), packets(0));
+}
