@@ -17,6 +17,12 @@ alpha.succeed("hotspare setup alpha beta witness --address 192.0.2.100/24 --unit
 alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
 for monitor in ("hotspare-health", "hotspare-footprint"):
     beta.wait_until_succeeds(f"test /proc/$(systemctl show -P MainPID {monitor})/exe -ef /usr/bin/{monitor}")
+
+with subtest("an upgrade replaces the lease client in place, without waiting for systemd"):
+    pid = alpha.get_unit_property("hotspare-leased", "MainPID")
+    alpha.succeed("/root/.cargo/bin/hotspare install", f"test /proc/{pid}/exe -ef /usr/bin/hotspare-leased", timeout=120)
+    client.succeed("curl -sf --max-time 1 http://vip/who | grep -x alpha")
+
 alpha.crash()
 client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta")
 

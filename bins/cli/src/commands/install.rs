@@ -25,7 +25,7 @@ pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit> {
     let from = program.parent().unwrap_or(Path::new("/"));
     let source = UnpackedFiles::new(files).context(Exit::CantCreate, "cannot unpack the files")?;
     if remove {
-        source.run_script(UNINSTALL, from, None)?;
+        source.run_script(UNINSTALL, from, &[])?;
         return Ok(Exit::Done);
     }
 
@@ -37,15 +37,16 @@ pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit> {
                     ~/.cargo/bin/hotspare install"
         );
     }
-    source.run_script("packaging/install.sh", from, None)?;
+    let replaced = process::output("/usr/bin/hotspare", &["--version"]).unwrap_or_default();
+    let replaced = replaced.split_whitespace().nth(1).unwrap_or_default();
+    source.run_script("packaging/install.sh", from, &[])?;
     if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
         for part in POSTINST_COMPONENTS {
-            source.run_script(
-                &format!("packaging/deb/{part}.postinst"),
-                from,
-                Some("configure"),
-            )?;
+            let script = format!("packaging/deb/{part}.postinst");
+            source.run_script(&script, from, &["configure", replaced])?;
         }
+        // The script enables it only at first, but the replaced files may be from `make install`.
+        cmd!("systemctl", "enable", "hotspare.target").run()?;
     }
 
     say!("installed\nOnce every node has hotspare, create the cluster with `hotspare setup`.");
@@ -69,9 +70,9 @@ impl UnpackedFiles {
         Ok(unpacked)
     }
 
-    fn run_script(&self, path: &str, from: &Path, argument: Option<&str>) -> Result {
+    fn run_script(&self, path: &str, from: &Path, arguments: &[&str]) -> Result {
         let status = cmd!("sh", "-c", WITHOUT_DPKG, path)
-            .args(argument)
+            .args(arguments)
             .current_dir(&self.0)
             .env("FROM", from)
             .stdout(if path == UNINSTALL {
