@@ -113,10 +113,10 @@ pub fn restore_lost_node(config: &Config) -> Option<String> {
     }
     Some(match config.is_lost(&node) {
         true => format!(
-            "reinstall {node}, then run `hotspare replace-node {node} --yes` (without SSH: hotspare force --back {node})"
+            "reinstall {node}, then run `hotspare replace-node {node} --yes` (without SSH or on NixOS: hotspare force --back {node})"
         ),
         false => format!(
-            "to restore the vote of {node}, run `hotspare replace-node {node} --yes` (without SSH: hotspare force --vote)"
+            "to restore the vote of {node}, run `hotspare replace-node {node} --yes` (without SSH or on NixOS: hotspare force --vote)"
         ),
     })
 }
