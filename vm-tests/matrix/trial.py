@@ -122,16 +122,18 @@ class Trial:
         self.isolate_primary()
         self.outages.clear()  # the fault itself caused none
 
-    def fail_over(self, inject: Callable[[Node], object], repair: Callable[[Node], object] = lambda _: None) -> None:
+    def fail_over(self, inject: Callable[[Node], object], repair: Callable[[Node], object] = lambda _: None, is_planned: bool = False) -> None:
         """Injects a fault into the primary. The standby, which status calls ready, must serve before the fault is repaired."""
         old = self.primary()
         new, since = self.other(old), time.monotonic()
         inject(old)
+        command_time = time.monotonic() - since
         self.wait_serving(new, since)
         outage = self.record_outage(since)
         repair(old)
         self.expect_primary(new)
-        self.check_reported(new, outage)
+        # A switchover counts from the decision to stop until the last unit is up. Clients can be served during both ends.
+        self.check_reported(new, Outage(outage.at_least, max(outage.at_most, command_time)) if is_planned else outage)
 
     def record_outage(self, since: float) -> Outage:
         self.outages.append(self.history.longest_outage(since))
@@ -143,7 +145,7 @@ class Trial:
         for source, report in (("status", moved), ("timeline", timeline)):
             with self.collect():
                 reported = report["out_ms"] if report and report["to"] == primary.name else None
-                check_outage(f"{source} on {primary.name}", reported, outage, self.workload.client_delay)
+                check_outage(f"{source} on {primary.name}", reported, outage, self.workload.client_delay + self.workload.storage_delay)
 
     def switch_over(self) -> None:
         def request(old: Node) -> None:
@@ -151,7 +153,7 @@ class Trial:
             if status != 0:
                 raise Violation(Rule.TAKEOVER, f"switchover exited with status {status}: {output}")
 
-        self.fail_over(request)
+        self.fail_over(request, is_planned=True)
 
     def isolate_primary(self) -> None:
         def reconnect(node: Node) -> None:

@@ -48,6 +48,8 @@ class Workload:
     """A client command that prints every sequence number that the service has stored."""
     client_delay: float = 0
     """Seconds for which the client's own retry timers may keep it failing after the service is back."""
+    storage_delay: float = 0
+    """Seconds for which storage outside the group may block after the group is up. The reported outage excludes them."""
     test_packages: dict[str, str] = field(default_factory=dict)
     """Packages that only the test needs, by machine."""
     test_files: dict[str, str] = field(default_factory=dict)

@@ -34,6 +34,7 @@ WORKLOAD = Workload(
     kernels=CANDIDATES,
     kernel_modules=uml_ocfs2.modules,
     fences_itself=True,
+    storage_delay=14,  # o2cb's timeout in the guide
     before_guide=export_disk,
     after_guide=wait_until_both_serve,
 )
