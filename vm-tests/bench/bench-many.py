@@ -15,6 +15,13 @@ names = [f"n{number:02}" for number in range(1, NODES + 1)]
 work = alpha.root.parent.parent
 
 
+class Node(Nspawn):
+    def _wire(self) -> None:
+        """Lets the machine answer ARP before it boots. This host would otherwise copy each request for it to every port."""
+        if not Path("/run/netns", self.name).exists():
+            super()._wire()
+
+
 def nth(number: int) -> str:
     return names[number % NODES]
 
@@ -41,6 +48,15 @@ def await_boot(machine: Nspawn) -> None:
     """Waits for the start check, which is the last step of a boot."""
     gates = Path(f"/proc/{machine.leader}/root/run/hotspare-gate")
     assert until(lambda: next(gates.glob("*.checked"), None), 60), f"{machine.name} did not finish its boot"
+
+
+def apply_priorities(machine: Nspawn) -> None:
+    """Makes the units' `Nice=` count among all machines. The scheduler's autogroups would limit it to each unit."""
+    for daemon in ("leased", "arbiter"):
+        for processes in machine.cgroup.rglob(f"hotspare-{daemon}.service/cgroup.procs"):
+            for pid in processes.read_text().split():
+                if (group := Path(f"/proc/{pid}/autogroup")).exists():
+                    group.write_text(str(os.getpriority(os.PRIO_PROCESS, int(pid))))
 
 
 def led() -> dict[int, str]:
@@ -74,12 +90,13 @@ def used(machine: Nspawn) -> tuple[int, int, int]:
     return cpu, memory, sum(link["stats64"]["tx"]["bytes"] for link in sent if link["ifname"].startswith("eth"))
 
 
-many = [Nspawn(name, number, alpha.tree, work, log, "") for number, name in enumerate(names, 1)]
+many = [Node(name, number, alpha.tree, work, log, "") for number, name in enumerate(names, 1)]
 try:
     keygen = str(alpha.root / "usr/bin/hotspare")
     keys = {machine.name: sh(keygen, "keygen", "--out", str(machine.root / "etc/hotspare/node.key")).strip() for machine in many}
     text = configuration(keys)
     for machine in many:
+        machine._wire()
         sh("systemd-sysusers", f"--root={machine.root}")
         (machine.root / "etc/hotspare/cluster.kdl").write_text(text)
         etc = machine.root / "etc/systemd/system"
@@ -92,14 +109,13 @@ try:
         for unit in ("hotspare-heartbeat", "hotspare-leased", *(["hotspare-arbiter"] if machine.name in names[:VOTERS] else [])):
             (wants / f"{unit}.service").symlink_to(f"/usr/lib/systemd/system/{unit}.service")
     began = time.monotonic()
-    # Real machines do not share their processors, so only a few boot at a time.
+    # Real machines do not share their processors, so only one boots at a time.
     for number, machine in enumerate(many):
         machine.start()
-        if number >= 2:
-            await_boot(many[number - 2])
+        await_boot(machine)
+        apply_priorities(machine)
         if number % 16 == 15:
             log.info(f"{number + 1} machines have started")
-    await_boot(many[-1])
     all_led(60)
     log.info(f"{NODES} machines booted and {NODES} groups ran after {time.monotonic() - began:.0f} s")
     time.sleep(REST / 2)
