@@ -19,6 +19,10 @@ pub struct Batch<'a> {
 impl Endpoint {
     /// Encodes and encrypts `batch`. The session decides on the encoding, because a peer can be downgraded.
     pub fn send_batch(&mut self, now: Duration, to: NodeId, batch: Batch) -> Vec<Vec<u8>> {
+        if batch.messages.is_empty() && batch.reports.is_empty() {
+            return Vec::new();
+        }
+
         let peer = self
             .peers
             .get(&to)
