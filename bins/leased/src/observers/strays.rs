@@ -7,6 +7,7 @@ use crate::events::{GroupEvent, Strays};
 use hotspare_bus::systemd;
 use hotspare_config::is_own_unit;
 use hotspare_daemon::cgroup;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Idle polling interval, because no signal reports leftover processes. It grows with the number of groups, as each
@@ -48,21 +49,34 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
     let mut before = Strays::default();
     let mut reported = Strays::default();
     loop {
-        let found = scan(&manager, &group).await?;
+        let populated = populated_units(&group);
+        let found = scan(&manager, &group, &populated).await?;
         let strays = found.and(&before);
         if strays != reported {
             reported = strays.clone();
             group.report(GroupEvent::Strays(strays)).await?;
         }
 
-        let delay = if found == before {
-            interval
-        } else {
-            SETTLE_TIME
-        };
+        let is_settled = found == before;
         before = found;
-        let Ok(change) = tokio::time::timeout(delay, subscription.next()).await else {
-            continue;
+        let unsignalled = async {
+            tokio::time::sleep(if is_settled { interval } else { SETTLE_TIME }).await;
+            // Listed units signal their changes, so a scan finds nothing new while they explain the slice.
+            while is_settled
+                && before.outside.is_empty()
+                && before.running.is_subset(&populated)
+                && before.stopped.iter().all(|unit| group.units.contains(unit))
+                && populated_units(&group) == populated
+                && dependencies(&manager, &group)
+                    .await
+                    .is_ok_and(|it| it.is_empty())
+            {
+                tokio::time::sleep(interval).await;
+            }
+        };
+        let change = tokio::select! {
+            change = subscription.next() => change,
+            () = unsignalled => continue,
         };
         if let Change::State(unit, state) = change? {
             let active = state == "active" || state == "reloading";
@@ -116,13 +130,26 @@ pub async fn failed_members(manager: &Manager, dependencies: &[String]) -> Outco
     Ok(members)
 }
 
-async fn scan(manager: &Manager, group: &WatchedGroup) -> Outcome<Strays> {
+/// Returns the units that have processes in the group's slice.
+fn populated_units(group: &WatchedGroup) -> BTreeSet<String> {
+    let slice = cgroup::slice_directory(&group.slice());
+    hotspare_local::strays::units_in(&slice)
+        .filter(|unit| cgroup::populated(&slice.join(unit)))
+        .collect()
+}
+
+async fn scan(
+    manager: &Manager,
+    group: &WatchedGroup,
+    populated: &BTreeSet<String>,
+) -> Outcome<Strays> {
     let slice = group.slice();
     let within = cgroup::slice_directory(&slice);
     let dependencies = dependencies(manager, group).await?;
     let all = [group.units.as_slice(), &dependencies].concat();
 
     let mut found = Strays {
+        running: populated.clone(),
         stopped: group.units.iter().cloned().collect(),
         timers: all
             .iter()
@@ -141,10 +168,6 @@ async fn scan(manager: &Manager, group: &WatchedGroup) -> Outcome<Strays> {
         };
         found.running.insert(unit.name.clone());
     }
-    found.running.extend(
-        hotspare_local::strays::units_in(&within)
-            .filter(|unit| cgroup::populated(&within.join(unit))),
-    );
     found
         .stopped
         .extend(failed_members(manager, &dependencies).await?);
