@@ -69,6 +69,8 @@ pub(super) struct Held {
     pub up_since: Timestamp,
     round: Option<RenewalRound>,
     attempts: u32,
+    /// A restarted daemon renews at once, because it knows of no quorum until then.
+    renews_early: bool,
     /// Voters whose last answer was no: they need the value proposed again.
     stale: BTreeSet<NodeId>,
     /// The ballot of the latest refresh that a majority accepted.
@@ -98,6 +100,7 @@ impl Held {
             up_since: now,
             round: None,
             attempts: 0,
+            renews_early: false,
             stale: BTreeSet::new(),
             refreshed: Ballot::default(),
             solo_acks: None,
@@ -116,6 +119,7 @@ impl Held {
         Held {
             claimed: true,
             role_up: true,
+            renews_early: true,
             ..Held::new(lease_term, lease_term.sent)
         }
     }
@@ -346,7 +350,9 @@ impl Lease {
             self.release(lease_term.value);
             return;
         }
-        if held.next_attempt().is_some_and(|at| now.any_past(at)) {
+        if std::mem::take(&mut held.renews_early)
+            || held.next_attempt().is_some_and(|at| now.any_past(at))
+        {
             // Skip missed attempts and send a single round.
             while held.next_attempt().is_some_and(|at| now.any_past(at)) {
                 held.attempts += 1;

@@ -165,3 +165,18 @@ fn a_resumed_term_is_handed_over_at_once_although_its_first_ballot_is_too_low() 
         );
     }
 }
+
+#[test]
+fn a_restarted_holder_has_its_quorum_before_a_renewal_is_due() {
+    let mut cluster = VirtualCluster::led_by_a();
+    let evidence = GuardEvidence {
+        claimed: true,
+        ..GuardEvidence::default()
+    };
+    cluster
+        .leases
+        .insert(A, resume(true, START + cluster.ms(), evidence));
+    cluster.run(1);
+    let status = cluster.status(A);
+    assert!(status.quorum && !status.voters.iter().any(|it| it.withholds_lease));
+}
