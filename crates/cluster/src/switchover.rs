@@ -30,7 +30,8 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit> {
     let reply = call(&ControlRequest::Switchover {
         group: group.clone(),
         to: to.clone(),
-    })?;
+    })
+    .help("Run `hotspare status` to see where the group is before you try again.")?;
     // The primary does not count itself among the eligible successors.
     let settled = matches!(reply, ControlReply::Refused { retry: false, .. })
         .then(|| group_status(&group))

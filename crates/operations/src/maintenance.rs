@@ -121,7 +121,10 @@ fn move_away(name: &str, follows: Option<&str>) -> Result {
                     group: name.into(),
                     to: to.clone(),
                 })?) {
-                    Ok(moved) => return wait_for_start(name.into(), to, moved).map(drop),
+                    Ok(moved) => {
+                        return wait_for_start(name.into(), to, format!("{name}: {moved}"))
+                            .map(drop);
+                    }
                     Err(failure) if Instant::now() > deadline => return Err(failure),
                     Err(_) => {}
                 }

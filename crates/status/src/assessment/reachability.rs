@@ -74,7 +74,7 @@ fn warnings(state: &GroupState) -> Vec<Finding> {
                 "{text}, but reachable from {}",
                 address.reachable_from.join(" and ")
             ),
-            None => finding!(Warning, "{text}; a firewall may be blocking the check"),
+            None => finding!(Warning, "{text}; a firewall may be blocking the check, or a new address may await a switchover"),
         });
     }
     findings
