@@ -212,7 +212,13 @@ impl Lease {
             LeaseView::Free if config.votes => self.missing_voter(),
             LeaseView::Live(_) | LeaseView::Free | LeaseView::Unknown => None,
         };
-        target.filter(|target| eligible && self.is_peer_unreachable(target.node, config))
+        // With a proof, a last resort would overtake an eligible standby (H11).
+        let defers = |holder| {
+            let mut others = self.peers.keys().filter(|node| **node != holder);
+            self.is_impaired() && others.any(|node| self.ready_peer(*node).is_some())
+        };
+        target
+            .filter(|it| eligible && !defers(it.node) && self.is_peer_unreachable(it.node, config))
     }
 
     /// Returns the peer voter if the holder must fence it to renew in time (F3).

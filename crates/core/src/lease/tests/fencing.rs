@@ -131,6 +131,21 @@ fn fencing_does_not_wait_for_the_next_poll() {
 }
 
 #[test]
+fn a_last_resort_fences_only_if_no_standby_is_eligible() {
+    for (candidates, expected) in [(&[A, B][..], B), (&[A, B, C], C)] {
+        let mut cluster = VirtualCluster::new(candidates, candidates, armed);
+        cluster.run(2000);
+        cluster.input(B, Input::Uplink(false));
+        power_cut(&mut cluster);
+        cluster.run(850);
+        let is_fence = |event: &Event| matches!(event, Event::FenceStarted { .. });
+        for node in [B, C] {
+            assert_eq!(cluster.when(node, is_fence).is_some(), node == expected);
+        }
+    }
+}
+
+#[test]
 fn failed_fence_action_is_retried_after_one_lease() {
     let mut cluster = led_by_a();
     let incarnation_id = power_cut(&mut cluster);
