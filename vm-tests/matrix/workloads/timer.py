@@ -46,5 +46,5 @@ WORKLOAD = Workload(
     },
     before_guide=start_server,
     extra_check=persistent_timer_fires_once,
-    omitted_faults=("crash-loop", "hang", "lossy-port"),  # loss is measured only on the network of an address
+    omitted_faults=("crash-loop", "hang"),
 )
