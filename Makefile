@@ -34,9 +34,9 @@ test:    ## Run the main test suites, and print the time of each step
 test-ci: ## Run what CI runs after `make test`: lintian, all quick scenarios and a slice of the matrix
 	@vm-tests/tools.sh lab lintian
 	@$(STEPS) 'compile, lintian COMPILED=1 & machines QUICK=$(QUICK)' 'lab QUICK=$(QUICK)' matrix-slice
-test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE NAME=proof
+test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE EARLIER=1 NAME=proof
 	@python3 -B vm-tests/driver/full_run.py \
-		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(NAME)
+		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(if $(filter-out 0,$(EARLIER)),--earlier) $(NAME)
 smoke: labtools ## Run the scenarios of `make test`
 	vm-tests/run --labs 2 $(SMOKE)
 smoke-machines: labtools
