@@ -188,7 +188,6 @@ fn activate(
     reload_systemd(config)?;
     let me = identity::this_node(config, None)?.name.clone();
     super::retire::stop_former_units(config, &me)?;
-    apply_to_replicas(config, &me)?;
     if unit::is_loaded("hotspare-heartbeat") {
         control_unit("try-restart", "hotspare-heartbeat.service")?;
     }
@@ -207,6 +206,8 @@ fn activate(
         } else {
             "try-restart"
         };
+    // The lease client must know of an `abandon` first, or it would promote the chosen replica in the old generation.
+    apply_to_replicas(config, &me)?;
 
     // If this node was a candidate of a group earlier in this boot, the unit that enters standby is still active.
     let is_new =

@@ -51,6 +51,8 @@ with subtest("the only in-sync backing is replaced by a copy"):
     beta.succeed("cp /var/lib/data.img /var/lib/copy.img; cp /var/lib/copy.img /var/lib/data.img")
     for node in (alpha, beta):
         node.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
+    # A slow step of `apply` leaves time for a bid between the reloads of the daemons.
+    beta.succeed("printf '[Service]\\nExecStartPre=sleep 3\\n' | systemctl edit --stdin hotspare-heartbeat")
     follow(beta, "was replaced by a copy")
     wait_writes(beta)
     follow(beta, "is missing or refused")
