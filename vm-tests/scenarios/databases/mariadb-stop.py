@@ -9,6 +9,7 @@ from databases.replicated_mariadb import Mariadb, holds, mariadb, sql
 db = Mariadb([alpha, beta, witness], client)
 situations.start(db)
 alpha.copy_from_host(str(REPO / "vm-tests/driver/databases/stalled_commits.py"), "/usr/local/lib/stalled_commits.py")
+alpha.succeed("install -D -t /usr/local/lib/databases /usr/local/lib/commit_writer.py")
 term = alpha.succeed("hotspare-lease show default")
 
 
