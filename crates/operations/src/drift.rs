@@ -6,9 +6,9 @@ use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::{print, shell_quote};
 use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
-use hotspare_footprint::{independent_mounts, is_replicated, monitor, places};
+use hotspare_footprint::{UNIT, independent_mounts, is_replicated, monitor, places};
 use hotspare_host::prelude::*;
-use hotspare_node::node;
+use hotspare_node::{node, units};
 use hotspare_protocol::footprint::{
     Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots,
 };
@@ -79,6 +79,9 @@ pub fn run(mut args: Drift) -> Result<Exit> {
         if position > 0 && args.copy_from.is_some() {
             comparison = Comparison::read(comparison.group, &args)?; // Groups can share files.
         }
+        for limitation in &comparison.limitations {
+            eprintln!("hotspare: {limitation}");
+        }
         match &args.copy_from {
             Some(source) => comparison.copy_from(source)?,
             None if args.accept => comparison.accept()?,
@@ -97,6 +100,30 @@ pub fn run(mut args: Drift) -> Result<Exit> {
     Ok(yes_or_no(is_clean))
 }
 
+/// Summarises the findings that status lacks, because no monitor runs for their groups.
+pub fn unmonitored_findings(config: &Config, node: &str) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
+    if units::is_running(UNIT) {
+        return Ok(findings);
+    }
+
+    let everything = Drift::default();
+    for group in config.groups_of(node).filter(|group| !group.is_lock()) {
+        let found = Comparison::read(group, &everything)?;
+        let name = &group.name;
+        for path in found.differences.keys() {
+            findings.push(format!("{name}: {path} differs between the candidates"));
+        }
+        for directory in found.data.keys() {
+            findings.push(format!("{name}: the data in {directory} may not fail over"));
+        }
+        for node in found.failed_rehearsals.keys() {
+            findings.push(format!("{name}: the last rehearsal on {node} failed"));
+        }
+    }
+    Ok(findings)
+}
+
 /// The findings of one group.
 struct Comparison<'a> {
     group: &'a Group,
@@ -108,6 +135,8 @@ struct Comparison<'a> {
     data: BTreeMap<String, String>,
     /// The nodes on which the last rehearsal has failed, each with the cause.
     failed_rehearsals: BTreeMap<&'a String, String>,
+    /// Why the findings may be incomplete.
+    limitations: Vec<String>,
 }
 
 impl<'a> Comparison<'a> {
@@ -123,12 +152,13 @@ impl<'a> Comparison<'a> {
         let mut accepted = Vec::new();
         let mut data = BTreeMap::new();
         let mut failed_rehearsals = BTreeMap::new();
+        let mut limitations = Vec::new();
 
         for node in &group.candidates {
             let footprint: Footprint =
                 Node::ssh(node).footprint(&group.name, FootprintAction::Describe, None)?;
             if let Some(limitation) = footprint.limitation {
-                eprintln!("hotspare: {} on {node}: {limitation}", group.name);
+                limitations.push(format!("{} on {node}: {limitation}", group.name));
             }
             footprint
                 .roots
@@ -172,6 +202,7 @@ impl<'a> Comparison<'a> {
             differences,
             data,
             failed_rehearsals,
+            limitations,
         })
     }
 

@@ -29,6 +29,16 @@ for node in (alpha, beta):
         path.write_text(text)
 start_all()
 logins(alpha, beta, witness)
+
+with subtest("doctor compares the files itself while no monitor runs"):
+    witness.wait_until_succeeds("curl -sf -m 2 vip/who", timeout=90)
+    alpha.copy_text(SITE, "# draft\n")
+    findings = beta.execute("hotspare doctor")[1]
+    t.assertIn(f"warn  drift: default: {SITE} differs", findings)
+    t.assertIn("warn  drift: default: the data in /var/lib/app", findings)
+    alpha.succeed(f"rm {SITE}")
+    t.assertNotIn(SITE, beta.execute("hotspare doctor")[1])
+
 for uid, node in enumerate((alpha, beta), 700):
     node.succeed(f"useradd --system --uid {uid} shop", "systemctl enable --now hotspare-footprint")
 

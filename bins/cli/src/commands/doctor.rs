@@ -4,7 +4,9 @@ use hotspare_checks::{Finding, Grade, Report, check_all, start};
 use hotspare_cluster::network::PortTest;
 use hotspare_cluster::retire;
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, active_config, identity, permissions, print};
+use hotspare_daemon::{active_config, identity, permissions, print};
+use hotspare_host::prelude::*;
+use hotspare_operations::drift;
 use hotspare_remote::login;
 use hotspare_status::assessment::assess;
 use hotspare_status::doctor::report_verdict;
@@ -15,7 +17,13 @@ use std::path::Path;
 ///
 /// Fails if there is no usable configuration or this machine is not part of it.
 pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
-    let found = active_config::find(file, hotspare_config::load)?;
+    let found = active_config::find(file, hotspare_config::load).map_err(|error| {
+        let failure = Failure::from(error);
+        if file.exists() {
+            return failure;
+        }
+        failure.help("To create a cluster, run: hotspare setup")
+    })?;
     let config = found.config;
     let me = identity::this_node(&config, None)?.clone();
 
@@ -35,7 +43,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
             for text in retire::blocked_at_boot(&config, &me.name) {
                 report.warn("unit", text);
             }
-            check_ports(&config, &mut report);
+            check_other_nodes(&config, &me.name, &mut report);
             match Snapshot::collect() {
                 Ok(snapshot) => {
                     let verdict = assess(&snapshot);
@@ -92,15 +100,32 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     })
 }
 
-/// Sends test packets between all nodes that ssh reaches.
-fn check_ports(config: &Config, report: &mut Report) {
+/// Runs the checks that need ssh.
+fn check_other_nodes(config: &Config, me: &str, report: &mut Report) {
     if !nix::unistd::geteuid().is_root() {
         return report.warn(
             "firewall",
-            "run as root to test the ports between the nodes",
+            "run as root to test the ports between the nodes, and to compare their files",
         );
     }
     login::register(config);
+    check_ports(config, report);
+
+    match drift::unmonitored_findings(config, me) {
+        Ok(findings) => {
+            for text in findings {
+                report.warn("drift", format!("{text} (see `hotspare drift`)"));
+            }
+        }
+        Err(_) => report.warn(
+            "drift",
+            "the candidates' files could not be compared (see `hotspare drift`)",
+        ),
+    }
+}
+
+/// Sends test packets between all nodes that ssh reaches.
+fn check_ports(config: &Config, report: &mut Report) {
     let nodes: Vec<String> = config
         .active_nodes()
         .map(|node| node.name.clone())

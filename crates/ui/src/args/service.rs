@@ -37,7 +37,7 @@ pub struct PairOptions {
     pub manual_failover: bool,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Drift {
     /// Only these files and directories. Differences in their content are shown.
     #[arg(value_name = "PATH")]
