@@ -20,6 +20,7 @@ pub struct Args {
 pub enum Action {
     /// Create this node's replica. Run once on every candidate, and with --first on one of them.
     Create {
+        /// Name of the volume.
         volume: String,
         /// Keep the data on this backing and use it as the source of the initial sync.
         #[arg(long)]
@@ -65,6 +66,7 @@ pub enum Action {
     Verify { volume: String },
     /// List, export or discard the versions that this node saved because its replica differed from the primary.
     Saved {
+        /// Name of the volume.
         volume: String,
         /// Write a saved version to a new image file.
         #[arg(long, value_name = "IMAGE")]
@@ -82,12 +84,14 @@ pub enum Action {
     /// Suspend I/O to the local backing for a while, or until the daemon exits (used by `hotspare drill disk`).
     #[command(hide = true)]
     Stall {
+        /// Name of the volume.
         volume: String,
         #[arg(value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=60))]
         seconds: u64,
     },
     /// Show the replication status.
     Status {
+        /// Name of the volume.
         volume: String,
         /// Print JSON.
         #[arg(long)]

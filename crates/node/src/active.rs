@@ -153,7 +153,7 @@ pub fn pending(
     let mut lines = Vec::from_iter(missing_options(&config));
     if !is_applied(&config, &status.config) {
         lines.push(format!(
-            "{PATH} has changed; run `hotspare apply` to activate it"
+            "{PATH} has changed; run `hotspare push` to activate it on all nodes (without SSH or on NixOS: hotspare apply)"
         ));
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));

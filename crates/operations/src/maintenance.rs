@@ -19,6 +19,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enters maintenance mode and switches all groups away. Leaves it again if a switchover fails.
 pub fn enter() -> Result<Exit> {
+    if Snapshot::collect().is_ok_and(|it| it.config.groups_of(&it.me).next().is_none()) {
+        fail!(
+            Unavailable,
+            "this node is not a candidate, so it has no groups to move",
+            help = "Before you reboot it, run: hotspare out --check"
+        );
+    }
     let status = node_status()?;
     // hotspare-leased reads this file at startup.
     atomic_file::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {

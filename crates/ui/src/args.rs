@@ -81,6 +81,7 @@ pub enum Command {
     ///
     /// The node becomes a candidate of every group. It does not become a voter.
     AddNode {
+        /// Node name or ssh destination.
         node: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -88,6 +89,7 @@ pub enum Command {
     },
     /// Remove a non-voting node from the cluster.
     RemoveNode {
+        /// Name of the node.
         node: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -95,8 +97,9 @@ pub enum Command {
     },
     /// Replace a node with a new machine of the same name.
     ///
-    /// NODE can be an ssh destination. If the machine has other addresses, the node's links are updated.
+    /// If the machine has other addresses, the node's links are updated.
     ReplaceNode {
+        /// Node name or ssh destination.
         node: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -236,6 +239,7 @@ pub enum Command {
     /// Edits the configuration and prints the steps for the other nodes. The old replicas stay until the new ones are
     /// in sync; run the command again to remove them.
     ReplacePeer {
+        /// Name of the volume.
         volume: String,
         /// Node that has the replica now.
         old: String,

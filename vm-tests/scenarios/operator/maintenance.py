@@ -4,6 +4,10 @@ start_all()
 alpha.wait_for_unit("cluster-up.service")
 alpha.wait_until_succeeds("hotspare status")
 
+with subtest("a witness is not told to take another node out"):
+    t.assertIn("hotspare out --check", witness.fail("hotspare out 2>&1"))
+    witness.wait_until_succeeds("hotspare out --check")
+
 with subtest("its role moves, and every node says why nobody could take over"):
     assert "alpha is in maintenance" in alpha.succeed("hotspare out")
     beta.succeed("systemctl is-active cluster-up.service")

@@ -32,7 +32,8 @@ pub fn run(command: ConfigCommand) -> Result<Exit> {
             .map(|revision| revision.number);
         let number = number
             .or(previous)
-            .context(Exit::No, "this node has no earlier revision")?;
+            .context(Exit::No, "this node has no earlier revision")
+            .help("To see an edit that is not active yet, run: hotspare push --dry-run")?;
         Node::ssh(&host).revision(number).map_err(Failure::from)
     };
 

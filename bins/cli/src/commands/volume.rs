@@ -32,4 +32,5 @@ pub fn forward(arguments: &[OsString]) -> Failure {
         .args(first)
         .args(rest)
         .replace_process()
+        .help("On Debian and Ubuntu, volumes need the package hotspare-volumes.")
 }

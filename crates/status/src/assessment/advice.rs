@@ -161,6 +161,9 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             Cause::Full => {
                 format!("raise `room` on {name}, or move one of its groups to another node")
             }
+            Cause::Promised => "wait until the nodes agree on the pin, which needs every \
+                candidate and a majority of the voters"
+                .into(),
             Cause::NoQuorum => format!("on {name}, run `hotspare status`"),
             Cause::Unreachable => format!("reconnect {name} to the service network"),
             Cause::ConfigDiffers => "on any node, run `hotspare config sync`".into(),

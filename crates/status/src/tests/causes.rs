@@ -64,6 +64,15 @@ fn a_pinned_primary_gets_its_voters_back_before_a_resume() {
 }
 
 #[test]
+fn the_end_of_a_pin_needs_no_repair() {
+    let mut s = healthy();
+    reason(&mut s, 0, Cause::Promised, "its pin ends");
+    let text = summary(&s).join("\n");
+    assert!(text.contains("action: wait until"), "{text}");
+    assert!(!text.contains("doctor"), "{text}");
+}
+
+#[test]
 fn an_unreachable_pinned_primary_is_not_called_stopped() {
     let mut s = healthy();
     report(&mut s, 0).heard_ms = 9000;

@@ -21,6 +21,7 @@ pub enum VolumeCommand {
     /// If the command is interrupted, run it again.
     #[command(mut_arg("data", |arg| arg.required(true)))]
     Add {
+        /// Name of the volume.
         volume: String,
         /// Group whose services use the directory.
         #[arg(long, default_value = "default")]
@@ -32,6 +33,7 @@ pub enum VolumeCommand {
     },
     /// Enlarge a volume and its file system online.
     Grow {
+        /// Name of the volume.
         volume: String,
         /// Enlarge backing files and logical volumes to this size [default: fill the disks as they are].
         #[arg(long, value_parser = parse_size)]
@@ -43,6 +45,7 @@ pub enum VolumeCommand {
     ///
     /// Run it on an in-sync standby. That node cannot take over until it has caught up afterwards.
     Backup {
+        /// Name of the volume.
         volume: String,
         /// New file, earlier backup to replace, or - for standard output.
         #[arg(long, value_name = "IMAGE", value_parser = parse_output)]
@@ -53,6 +56,7 @@ pub enum VolumeCommand {
     /// Run it on the candidate that has the image, which becomes primary. The current data is first saved in
     /// an image of its own, which stays until you delete it.
     Restore {
+        /// Name of the volume.
         volume: String,
         /// Image from `volume backup`, or a snapshot of a backing device.
         #[arg(long, value_name = "IMAGE")]
@@ -70,6 +74,7 @@ pub enum VolumeCommand {
     ///
     /// The primary becomes the group's only candidate, because no other node has the data. No disk is erased.
     Remove {
+        /// Name of the volume.
         volume: String,
         /// Continue without the data, and keep all candidates.
         #[arg(long)]
@@ -91,7 +96,9 @@ pub enum VolumeCommand {
     },
     /// Rebuild a node's replica on a new disk.
     ReplaceDisk {
+        /// Name of the volume.
         volume: String,
+        /// Name of the node.
         node: String,
         /// New block device or file [default: the configured path].
         #[arg(long, value_name = "PATH")]
