@@ -11,6 +11,7 @@ use crate::setup::rollout::Rollout;
 use crate::{replace_peer, volume};
 use clap::Parser;
 use faults::{Fault, Simulation};
+use hotspare_cluster::procedure::Condition;
 use hotspare_cluster::volume_config;
 use hotspare_config::Group;
 use hotspare_daemon::{Exit, Failure};
@@ -311,6 +312,21 @@ fn a_change_is_reversed_if_the_service_does_not_start() {
         assert!(!case.check(&cluster), "{}", case.command);
         assert!(cluster.notes.borrow().is_empty(), "{}", case.command);
     }
+}
+
+#[test]
+fn a_released_lease_that_is_still_reported_is_no_takeover() {
+    let cluster = Simulation::new();
+    run(&cluster, "alpha", &parse_command(SETUP)).unwrap();
+    let is_current = |node: &str| {
+        let (node, group) = (node.into(), "default".into());
+        Condition::StillCurrent { node, group }.wait(&cluster)
+    };
+
+    cluster.world.borrow_mut().stale_holder = Some("beta".into());
+    is_current("alpha").unwrap();
+    let refusal = is_current("beta").unwrap_err().to_string();
+    assert_eq!(refusal, "alpha has become primary in place of beta");
 }
 
 #[test]

@@ -23,7 +23,7 @@ const RESTARTS_MAX: u64 = 3;
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
 
 pub enum Condition {
-    /// No other node has become primary or has newer data. This fails at once instead of waiting.
+    /// No other node has become primary or has newer data. This waits only for one that has given up the role.
     StillCurrent { node: String, group: String },
     /// `observer` knows that `node` is the only member of the in-sync set.
     OnlyInSync {
@@ -82,15 +82,20 @@ fn poll<T: PartialEq>(
 impl Condition {
     pub fn wait(&self, cluster: &dyn Cluster) -> Result {
         match self {
-            Condition::StillCurrent { node, group } => {
+            Condition::StillCurrent { node, group } => poll(cluster, "the lease to end", || {
                 let status = group_status(cluster, node, Some(group))?;
+                let has_given_up = |other: &str| {
+                    group_status(cluster, other, Some(group))
+                        .is_ok_and(|it| !matches!(it.role, Role::Primary | Role::Starting))
+                };
                 match status.holder.filter(|holder| holder != node) {
+                    Some(other) if has_given_up(&other) => Ok(Some(())),
                     Some(other) => fail!(No, "{other} has become primary in place of {node}"),
                     None if !status.quorum => fail!(No, "{node} has no quorum"),
-                    None if status.copies.is_empty() || status.copies.contains(node) => Ok(()),
+                    None if status.copies.is_empty() || status.copies.contains(node) => Ok(None),
                     None => fail!(No, "{node} is no longer in sync"),
                 }
-            }
+            }),
             Condition::OnlyInSync {
                 node,
                 group,

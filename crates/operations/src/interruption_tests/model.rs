@@ -58,6 +58,8 @@ pub struct Host {
 pub struct World {
     pub hosts: BTreeMap<String, Host>,
     pub holder: Option<String>,
+    /// A former holder that the next status still shows.
+    pub stale_holder: Option<String>,
     pub epoch: u64,
     generation: u64,
     pub in_sync: Vec<String>,
@@ -265,7 +267,7 @@ impl World {
             } else {
                 Role::Standby
             },
-            holder: self.holder.clone(),
+            holder: self.stale_holder.take().or(self.holder.clone()),
             quorum: true,
             copies: self.in_sync.clone(),
             replicas: vec![peer],
