@@ -38,6 +38,8 @@ with subtest("a link with little bandwidth"):
     alpha.succeed(f"tc qdisc add dev eth{network} root tbf rate 10mbit burst 16k latency 200ms")
     expect_move(network, "is far slower")
     alpha.succeed(f"tc qdisc del dev eth{network} root")
+    for node in (alpha, beta):  # until then, a restarted engine leaves the link again
+        node.wait_until_succeeds("hotspare-heartbeat listen --once --json | jq -se 'flatten | all(.quality.slow == false)'", timeout=60)
 
 with subtest("a link that loses packets in one direction"):
     for node in (alpha, beta):  # the connecting node forgets the slow link
