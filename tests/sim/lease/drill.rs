@@ -120,6 +120,10 @@ fn relevant_profiles(fault: Seeded) -> Vec<Profile> {
     if OF_TWO_VOTERS.contains(&fault.name().as_str()) {
         profiles.retain(|profile| profile.fence_votes);
     }
+    if fault.name() == "JoinFromOnePeer" {
+        // It takes some hundred runs with three voters, and these profiles have the shortest ones.
+        profiles.retain(|profile| matches!(profile.name, "two-data-and-arbiter" | "heavy-loss"));
+    }
     if fault.name() == "AnyVoters" {
         profiles.retain(|profile| profile.lists);
     }
