@@ -79,11 +79,11 @@ with subtest("both are removed, and the database continues in a local directory"
     alpha.fail(f"mountpoint {DATA}", "mountpoint /srv/files")
     assert_no_commit_lost(client, alpha)
 
-with subtest("a candidate that is added afterwards is eligible"):
-    alpha.succeed("""sed -i 's/candidates "alpha"/& "beta"/' /etc/hotspare/cluster.kdl; hotspare push""")
-    beta.wait_until_succeeds("hotspare status", timeout=120)
+with subtest("a candidate that is added afterwards is refused, because it lacks the data"):
+    alpha.succeed("""sed -i 's/candidates "alpha"/& "beta"/' /etc/hotspare/cluster.kdl""")
+    t.assertIn("hotspare volume add", alpha.fail("hotspare push 2>&1"))
 
-with subtest("the group can get a volume again"):
+with subtest("the group gets that candidate together with a new volume"):
     volume(alpha, f"add data --data {DATA} --disk /dev/vdc")
     switch_to(beta)
     assert_no_commit_lost(client, beta)
