@@ -140,7 +140,7 @@ fn to_failure(error: ControlError) -> Failure {
     if let ControlError::Absent { .. } = &error
         && let Some(why) = crate::node::startup_problem()
     {
-        return Failure::new(Exit::Unavailable, why);
+        return failure!(Unavailable, "{why}", help = "{error}");
     }
     let exit = match &error {
         ControlError::Denied { .. } => Exit::NoPerm,

@@ -50,10 +50,9 @@ with subtest("missing rights"):
     assert "primary     alpha" in alpha.succeed("runuser -u nobody -- hotspare status -v || true")
 
 with subtest("no daemon"):
-    for command in ("hotspare status", "hotspare switchover", "hotspare pause"):
-        says(client, command, 69, "not in a cluster; run `hotspare setup`")
-    for command in ("hotspare-lease hold jobs -- true", "hotspare-heartbeat listen"):
+    for command in ("hotspare status", "hotspare switchover", "hotspare pause", "hotspare-lease hold jobs -- true"):
         says(client, command, 69, "systemctl start")
+    says(client, "hotspare-heartbeat listen", 69, "systemctl start")
     for command in ("hotspare switchover", "hotspare pause"):
         says(witness, command, 69, "witness is not a candidate and does not run hotspare-leased; run this on alpha or beta")
 
