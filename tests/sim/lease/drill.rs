@@ -121,7 +121,7 @@ fn relevant_profiles(fault: Seeded) -> Vec<Profile> {
         profiles.retain(|profile| profile.fence_votes);
     }
     if fault.name() == "JoinFromOnePeer" {
-        // It takes some hundred runs with three voters, and these profiles have the shortest ones.
+        // It takes some hundred runs with three voters, and these profiles have short ones.
         profiles.retain(|profile| matches!(profile.name, "two-data-and-arbiter" | "heavy-loss"));
     }
     if fault.name() == "AnyVoters" {
