@@ -150,7 +150,7 @@ class Testbed:
                 self._preconfigure()
             for name in step.machines:
                 self._follow(step, self[name])
-        if "outage-budget" not in (config := self["alpha"].succeed(f"cat {CONFIG}")):
+        if "moves-per-hour" not in (config := self["alpha"].succeed(f"cat {CONFIG}")):
             self._write_config(config)  # the guide needs no edit of the configuration
             self["alpha"].succeed("hotspare push --yes", timeout=120)
         self._compare_with_example()
