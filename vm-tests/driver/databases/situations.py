@@ -194,7 +194,8 @@ def stale(db: Database) -> None:
 
     with db.step("the abandoned node returns: it is cloned, and its data is kept"):
         beta.start()
-        db.await_in_sync(alpha, beta)
+        # It joins the in-sync set with its old configuration, but needs the new one to remain eligible.
+        alpha.wait_until_succeeds("""hotspare status --json | jq -e '.groups[0].copies | sort == ["alpha", "beta"]'""", timeout=TIMEOUT)
         beta.copy_text(CONFIG, alpha.succeed(f"cat {CONFIG}"))
         beta.succeed("hotspare apply")
         db.await_in_sync(alpha, beta)
