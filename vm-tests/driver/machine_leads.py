@@ -9,7 +9,7 @@ def machine_leads(leader, other, witness, client) -> None:
     """`leader` leads, `other` is ready, and `client` notes who answers from now on."""
     for node in (witness, client, leader):
         node.start()
-    leader.wait_for_unit("hotspare-leased.service", timeout=SLOW)  # a container is up long before: it would lead
+    leader.wait_for_unit("multi-user.target", timeout=SLOW)  # a container is up long before: it would lead
     other.start()
     leader.wait_for_unit("cluster-up.service", timeout=SLOW)
     other.wait_until_succeeds(f"hotspare status --json | jq -e '.groups[0].candidates[] | select(.name == \"{other.name}\").ready'", timeout=SLOW)
