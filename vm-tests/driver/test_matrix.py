@@ -42,16 +42,6 @@ class Exclusiveness(unittest.TestCase):
         for packet in (("beta", 1.5), ("alpha", 3.5), ("beta", 7.5)):
             self.assertRaises(Violation, check, *packet)
 
-    def test_a_killed_process_may_remain_only_after_a_freeze(self):
-        def check(process, freezes):
-            activity = {"alpha": [Sample(9, 9.1, frozenset([process]))], "beta": [Sample(at, at + 0.1, frozenset(["address"])) for at in (8, 10)]}
-            History(activity=activity, freezes=freezes).check_exclusive(4)
-
-        check("process 7 (postgres) killed", [Sample(4, 5, "alpha")])
-        self.assertRaises(Violation, check, "process 7 (postgres)", [Sample(4, 5, "alpha")])
-        for unrelated in ([], [Sample(4, 5, "beta")], [Sample(1, 2, "alpha")]):
-            self.assertRaises(Violation, check, "process 7 (postgres) killed", unrelated)
-
     def test_kernel_state_does_not_hide_an_address(self):
         self.assertIs(violated_rule(["test", "address"], ["test", "address"], "^test$"), Rule.EXCLUSIVE)
 

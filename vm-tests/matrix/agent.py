@@ -9,7 +9,6 @@ import contextlib
 import json
 import os
 import re
-import signal
 import socket
 import subprocess
 import sys
@@ -38,12 +37,6 @@ def title(pid: str) -> str:
     return ""
 
 
-def is_killed(pid: str) -> bool:
-    """Whether SIGKILL is pending. Such a process may still wait for I/O, but never returns to its program."""
-    pending_signals = int(read(f"/proc/{pid}/stat").rpartition(")")[2].split()[28])
-    return bool(pending_signals & (1 << (signal.SIGKILL - 1)))
-
-
 def find_processes(pattern: str) -> list[str]:
     pids = list(filter(str.isdigit, os.listdir("/proc")))
     for pid in kernel_threads.keys() - pids:
@@ -52,7 +45,7 @@ def find_processes(pattern: str) -> list[str]:
     for pid in pids:
         with contextlib.suppress(OSError, IndexError):
             if match := re.match(pattern, title(pid)):
-                found.append(f"process {pid} ({match[0]})" + (" killed" if is_killed(pid) else ""))
+                found.append(f"process {pid} ({match[0]})")
     return found
 
 

@@ -14,8 +14,6 @@ DETECTION_TIME = 8.0
 OUTAGE_TOLERANCE = 1.0
 THAW_TIME = 1.0
 """How long a machine that was frozen has to kill its service. It can kill nothing while it is frozen."""
-KILLED = " killed"
-"""The agent's suffix for a process that has received SIGKILL and has not exited yet."""
 
 T = TypeVar("T")
 
@@ -120,15 +118,7 @@ class History:
         return any(it.value == node and it.start <= sample.end and sample.start <= it.end + THAW_TIME for it in self.freezes)
 
     def _running_activity(self, node: str, since: float) -> list[Activity]:
-        """A killed process counts until it exits, unless its node was frozen and so could not wait for that before the takeover."""
-        was_frozen = any(it.value == node and it.start >= since for it in self.freezes)
-
-        def running(sample: Activity) -> frozenset[str]:
-            if self._is_frozen(node, sample):
-                return frozenset()
-            return frozenset(item.removesuffix(KILLED) for item in sample.value if not (was_frozen and item.endswith(KILLED)))
-
-        return [replace(it, value=running(it)) for it in self.activity[node] if it.end >= since]
+        return [Sample(it.start, it.end, frozenset()) if self._is_frozen(node, it) else it for it in self.activity[node] if it.end >= since]
 
     def check_durable(self, stored: set[int], read_at: float) -> None:
         acknowledged = {it.value.number for it in self.requests if it.value.ok and it.end < read_at}

@@ -18,12 +18,6 @@ LATENT_DETECTION_TIME = 60.0
 RECOVERY_TIMEOUT = 85.0  # shorter than systemd's job timeout, so that a boot which waits for a device fails
 
 
-def start_duration(node: Node, unit: str) -> float:
-    """Returns how many seconds the unit's last start took."""
-    began, ended = (int(node.succeed(f"systemctl show -P {event}TimestampMonotonic {unit}")) for event in ("InactiveExit", "ActiveEnter"))
-    return (ended - began) / 1e6
-
-
 class Trial:
     def __init__(self, testbed: Testbed, history: History) -> None:
         self.testbed, self.history, self.workload = testbed, history, testbed.workload
@@ -148,8 +142,6 @@ class Trial:
     def check_reported(self, primary: Node, outage: Outage) -> None:
         moved = json.loads(primary.succeed("hotspare status --json 2>/dev/null", timeout=60))["answers"][0]["moved"]
         timeline = json.loads(primary.succeed("hotspare timeline --json 2>/dev/null", timeout=60))
-        if self.workload.serves_before_probe:
-            outage = Outage(outage.at_least, outage.at_most + start_duration(primary, "cluster-probe-1.service"))
         for source, report in (("status", moved), ("timeline", timeline)):
             with self.collect():
                 reported = report["out_ms"] if report and report["to"] == primary.name else None

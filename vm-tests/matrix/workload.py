@@ -50,8 +50,6 @@ class Workload:
     """Seconds for which the client's own retry timers may keep it failing after the service is back."""
     storage_delay: float = 0
     """Seconds for which storage outside the group may block after the group is up. The reported outage excludes them."""
-    serves_before_probe: bool = False
-    """Whether the service has its own address, so that clients need not wait for the probe. The reported outage includes that wait."""
     test_packages: dict[str, str] = field(default_factory=dict)
     """Packages that only the test needs, by machine."""
     test_files: dict[str, str] = field(default_factory=dict)

@@ -33,7 +33,6 @@ WORKLOAD = Workload(
     request=f"timeout 1 {CLIENT} write $N",
     stored=f"{CLIENT} read",
     processes="/usr/bin/qemu-system-x86_64 -name guest=",
-    serves_before_probe=True,
     test_files=BRIDGE,
     kernels=CANDIDATES,
     slow_start=True,
