@@ -492,19 +492,21 @@ impl GroupDriver {
         self.readiness.set_out(out && !self.config.is_lock())
     }
 
-    /// Records whether the node is at capacity. A group that no longer fits is handed over or stopped.
+    /// Records whether the node is at capacity.
     pub fn set_full(&mut self, full: bool) -> Option<Input> {
-        if self.is_full() == full {
-            return None;
-        }
-        if full && self.lease.phase() == PhaseName::Held {
+        (self.is_full() != full).then(|| self.readiness.set_full(full))
+    }
+
+    /// Hands the group over or stops it if it does not fit on this node.
+    pub fn enforce_room(&mut self) {
+        let holds_lease = self.lease.phase() == PhaseName::Held;
+        if self.readiness.must_make_room(holds_lease) {
             tracing::warn!(
                 "{}: stopping to make room for a group with a higher priority",
                 self.config.name
             );
             self.triggers.start_standby();
         }
-        Some(self.readiness.set_full(full))
     }
 
     pub fn is_full(&self) -> bool {

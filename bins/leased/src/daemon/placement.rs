@@ -47,7 +47,7 @@ impl Placement {
 }
 
 impl Daemon {
-    /// Recomputes the placement and passes changes to each group.
+    /// Keeps the placement up to date, and stops the groups that do not fit.
     pub(super) fn update_placement(&mut self, now: Timestamp, out: &mut Outgoing) {
         // A group that is up stays, so one that exceeds the room must be noticed while it starts.
         let is_urgent = || {
@@ -62,6 +62,12 @@ impl Daemon {
             return;
         }
 
+        self.recompute_placement(now, out);
+        self.groups.values_mut().for_each(GroupDriver::enforce_room);
+    }
+
+    /// Recomputes the placement and passes changes to each group.
+    fn recompute_placement(&mut self, now: Timestamp, out: &mut Outgoing) {
         // Keep configuration order.
         let known = self.config.groups.iter().filter_map(|group| {
             let rules = self.placement.rules.get(&group.id)?.clone();
@@ -85,7 +91,8 @@ impl Daemon {
         self.placement.preempting = preempting;
     }
 
-    /// Returns the groups that are down for lack of room and may now preempt others on this node.
+    /// Returns the groups that may preempt others on this node: those that have been down for lack of room for long
+    /// enough, and those that are starting. Another group may have taken the room while their bid was pending.
     fn preempting(&mut self, seen: &[PlacedGroup], now: Timestamp) -> Vec<GroupId> {
         let me = self.me.id;
         let down = |(id, _, seen): &&PlacedGroup| {
@@ -96,7 +103,8 @@ impl Daemon {
             .waits
             .retain(|id, _| down.iter().any(|(other, ..)| other == id));
 
-        let mut due = Vec::new();
+        let ids = seen.iter().map(|(id, ..)| *id);
+        let mut due: Vec<_> = ids.filter(|id| self.groups[id].is_starting()).collect();
         for (id, rules, _) in down {
             let since = *self.placement.waits.entry(*id).or_insert(now);
             let before = rules

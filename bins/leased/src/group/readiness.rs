@@ -17,6 +17,8 @@ pub struct Readiness {
     out: bool,
     /// Groups with higher priority use up this node's `room`.
     full: bool,
+    /// The group holds the lease without room, and has been told to stop.
+    is_making_room: bool,
 }
 
 impl Readiness {
@@ -70,6 +72,13 @@ impl Readiness {
     pub fn set_full(&mut self, full: bool) -> Input {
         self.full = full;
         self.input()
+    }
+
+    /// Returns true once when the group holds the lease without room. A bid can succeed after the room has run out.
+    pub fn must_make_room(&mut self, holds_lease: bool) -> bool {
+        let was_making_room = self.is_making_room;
+        self.is_making_room = self.full && holds_lease;
+        self.is_making_room && !was_making_room
     }
 
     /// Returns whether this is a change.
@@ -194,6 +203,15 @@ mod tests {
         ));
         assert!(node.can_fence());
         assert!(matches!(node.set_full(true), Input::Standby(false)));
+    }
+
+    #[test]
+    fn a_group_without_room_stops_once_whether_the_lease_came_first_or_last() {
+        let mut node = Readiness::default();
+        assert!(!node.must_make_room(true));
+        node.set_full(true);
+        let stops = [true, true, false, true, true].map(|held| node.must_make_room(held));
+        assert_eq!(stops, [true, false, false, true, false]);
     }
 
     #[test]
