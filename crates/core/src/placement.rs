@@ -2,6 +2,7 @@
 //! does not depend on it: differing views only delay a takeover (H7).
 
 use crate::id::{GroupId, NodeId};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The placement rules of a group.
@@ -54,12 +55,17 @@ impl<'a> PlacementPlan<'a> {
         groups: &'a [(GroupId, PlacementRules, ObservedGroup)],
         rooms: &'a BTreeMap<NodeId, usize>,
     ) -> PlacementPlan<'a> {
+        // A follower is placed after the group that it follows, which therefore limits its priority.
+        let precedence = |rules: &PlacementRules| {
+            let followed = groups.iter().find(|(id, ..)| rules.follows == Some(*id));
+            let limit = followed.map_or(i32::MAX, |(_, followed, _)| followed.priority);
+            (Reverse(rules.priority.min(limit)), rules.follows.is_some())
+        };
         let mut groups: Vec<_> = groups
             .iter()
             .map(|(id, rules, seen)| (*id, rules, seen))
             .collect();
-        // Followed groups are placed first.
-        groups.sort_by_key(|(_, rules, _)| (rules.follows.is_some(), -i64::from(rules.priority)));
+        groups.sort_by_cached_key(|(_, rules, _)| precedence(rules));
         let rank = groups
             .iter()
             .enumerate()
@@ -281,7 +287,7 @@ impl<'a> PlacementPlan<'a> {
         primaries
     }
 
-    /// Returns the groups that fit on `me`. `squeezed` groups are down for lack of room and preempt lower priorities.
+    /// Returns the groups that fit on `me`. `squeezed` groups are starting or lack room, and preempt lower priorities.
     /// Otherwise running groups stay, so lowering a limit stops nothing.
     #[must_use]
     pub fn with_room(&self, me: NodeId, squeezed: &[GroupId]) -> Vec<GroupId> {
@@ -419,6 +425,24 @@ mod tests {
             (C, C, 0),
             "they go together"
         );
+    }
+
+    #[test]
+    fn a_follower_has_its_priority_up_to_that_of_the_followed_group() {
+        let running = |room: usize, priorities: [i32; 3]| {
+            let groups = [0_u8, 1, 2].map(|n| {
+                group(n.into(), None, |rules| {
+                    rules.candidates = vec![A];
+                    rules.priority = priorities[usize::from(n)];
+                    rules.follows = (n == 0).then_some(GroupId(1));
+                })
+            });
+            let settled = PlacementPlan::new(&groups, &BTreeMap::from([(A, room)])).settled();
+            settled.keys().map(|id| id.0).collect::<Vec<_>>()
+        };
+        assert_eq!(running(2, [5, 10, 0]), [0, 1]);
+        assert_eq!(running(2, [0, 10, 5]), [1, 2]);
+        assert_eq!(running(1, [20, 10, 0]), [1]);
     }
 
     #[test]
