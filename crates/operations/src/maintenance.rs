@@ -132,7 +132,7 @@ fn move_away(name: &str, follows: Option<&str>) -> Result {
                         return wait_for_start(name.into(), to, format!("{name}: {moved}"))
                             .map(drop);
                     }
-                    Err(failure) if Instant::now() > deadline => return Err(failure),
+                    Err(failure) if Instant::now() > deadline => return Err(failure.prefix(name)),
                     Err(_) => {}
                 }
             }

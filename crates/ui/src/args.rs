@@ -218,7 +218,7 @@ pub enum Command {
     ///
     /// Checks versions, clocks, disks, network, watchdog and the groups' units without changing anything. As root, it
     /// also tests the cluster's ports with real packets, for which it reaches the other nodes over ssh. Exits with
-    /// status 1 if something is broken or would prevent a failover.
+    /// status 1 if a check reports BAD. A degraded group is only a warning, so use `hotspare status --check` for alerts.
     Doctor {
         #[arg(long, value_name = "FILE", default_value = PATH)]
         config: PathBuf,

@@ -118,7 +118,7 @@ const EXAMPLES: &[&str] = &[
     "replace-node beta",
     "volume status data",
     "volume grow data --size 50G",
-    "force --lost beta --lost witness --reason fire",
+    "force --lost beta --lost witness --reason 'fire in server room 2'",
     "force --takeover-from alpha",
 ];
 
@@ -220,8 +220,9 @@ mod tests {
     #[test]
     fn every_example_parses() {
         for example in super::EXAMPLES {
-            let words = example.split(' ').take_while(|word| *word != "&&");
-            super::super::Args::try_parse_from(["hotspare"].into_iter().chain(words)).unwrap();
+            let words = shlex::split(&format!("hotspare {example}")).unwrap();
+            let command = words.iter().take_while(|word| *word != "&&");
+            super::super::Args::try_parse_from(command).unwrap();
         }
     }
 }
