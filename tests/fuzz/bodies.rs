@@ -7,7 +7,7 @@ use hotspare_address::InterfaceAddress;
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::id::fnv1a;
-use hotspare_local::{ControlReply, ControlRequest, StopProof};
+use hotspare_ipc::{ControlReply, ControlRequest, StopProof};
 use hotspare_volume::codec::{
     Message, decode as decode_copy, encode_to_primary, encode_to_replica,
 };

@@ -9,12 +9,12 @@ use std::path::Path;
 const LINES_MAX: usize = 900;
 /// The files that may contain `unsafe`, each with its reason.
 const UNSAFE: &[&str] = &[
-    "crates/local/src/page.rs",                   // a shared mapping
+    "crates/ipc/src/page.rs",                     // a shared mapping
     "crates/address/src/netlink.rs",              // a borrowed descriptor
     "crates/address/src/link.rs",                 // ioctl results
     "crates/address/src/announce.rs",             // a socket address that the library can only read
     "bins/lease/src/hold.rs",                     // between fork and exec
-    "crates/voter/src/quorum_disk/scsi.rs",       // the SG_IO ioctl
+    "crates/voter-store/src/quorum_disk/scsi.rs", // the SG_IO ioctl
     "bins/arbiter/src/witness/supervisor.rs",     // fork, and the settings of the C library
     "crates/daemon/src/alarm.rs",                 // a descriptor and its owner
     "crates/daemon/src/clock.rs",                 // a system call without a safe wrapper

@@ -21,9 +21,9 @@ use hotspare_daemon::disk_socket::DiskDatagram;
 use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Priority, clock, identity, message_id, record};
-use hotspare_host::prelude::*;
-use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VotingState};
-use hotspare_local::status::voter_problems::VoterProblems;
+use hotspare_ipc::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VotingState};
+use hotspare_ipc::status::voter_problems::VoterProblems;
+use hotspare_os::prelude::*;
 use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Batch, Endpoint, Frame, FrameBody, Service, decode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -242,7 +242,7 @@ impl ClusterVoter {
                 VoterState::Refused => {}
                 VoterState::Joining(joining) => {
                     let group = &group_voter.group;
-                    let request = hotspare_local::resume_request(&self.config.cluster, &group.name);
+                    let request = hotspare_ipc::resume_request(&self.config.cluster, &group.name);
                     let commands =
                         if self.config.is_manual_pair() && std::fs::remove_file(request).is_ok() {
                             joining
@@ -344,7 +344,7 @@ impl ClusterVoter {
                 VoterState::Joining(_) => {
                     "this voter has no register; recovering its state from the other voters"
                 }
-                VoterState::Refused => hotspare_local::OTHER_VOTERS,
+                VoterState::Refused => hotspare_ipc::OTHER_VOTERS,
                 VoterState::Voting(_) => return None,
             };
             Some((group_voter.group.name.as_str(), reason))

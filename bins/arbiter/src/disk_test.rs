@@ -81,7 +81,7 @@ impl DiskTest {
             .unwrap_or(Duration::MAX);
         let services = config.groups.iter().filter(|group| !group.is_lock());
         let registers: Vec<PathBuf> = services
-            .map(|group| hotspare_voter::store::path(&self.directory, &group.name))
+            .map(|group| hotspare_voter_store::store::path(&self.directory, &group.name))
             .collect();
 
         let (done, first_result) = mpsc::sync_channel(1);

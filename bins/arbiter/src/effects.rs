@@ -5,8 +5,8 @@
 use hotspare_core::NodeId;
 use hotspare_core::message::{FromVoter, VoterMessage};
 use hotspare_core::voter::VolatileState;
-use hotspare_host::prelude::*;
-use hotspare_voter::store::RegisterWrite;
+use hotspare_os::prelude::*;
+use hotspare_voter_store::store::RegisterWrite;
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};
 use tokio::sync::Notify;

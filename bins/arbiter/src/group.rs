@@ -13,9 +13,9 @@ use hotspare_core::timetable::LEASE_MAX;
 use hotspare_core::voter::{Register, VoterCommand};
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::{Priority, clock, identity, message_id, record};
-use hotspare_host::prelude::*;
-use hotspare_local::status::voter::{VoterRecord, VotingState};
-use hotspare_voter::store::{RegisterError, RegisterFile, StoredRegister};
+use hotspare_ipc::status::voter::{VoterRecord, VotingState};
+use hotspare_os::prelude::*;
+use hotspare_voter_store::store::{RegisterError, RegisterFile, StoredRegister};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -93,7 +93,7 @@ impl GroupVoter {
         boot: u64,
         list_confirmed: bool,
     ) -> Result<GroupVoter> {
-        let owner = hotspare_voter::store::owner(&me.name, &config.cluster);
+        let owner = hotspare_voter_store::store::owner(&me.name, &config.cluster);
         let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
         let setup = voter_setup(config, group, me.id, &me.name);
         let volatile = VolatileStore::new(
@@ -323,7 +323,7 @@ pub fn voting_state(
     let name = |id| config.node_name(id).to_owned();
     match state {
         VoterState::Refused => VotingState::Refused {
-            refused: hotspare_local::OTHER_VOTERS.into(),
+            refused: hotspare_ipc::OTHER_VOTERS.into(),
         },
         VoterState::Joining(joining) => VotingState::Joining {
             joining: joining.stage(),

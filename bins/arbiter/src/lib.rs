@@ -6,7 +6,7 @@
 //! owns it, runs the timers of all clusters, and then sends the replies.
 
 #[macro_use]
-extern crate hotspare_host;
+extern crate hotspare_os;
 
 mod args;
 mod cluster;
@@ -27,10 +27,10 @@ use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskSocket};
 use hotspare_daemon::reload::{keeps_key, reexec};
 use hotspare_daemon::{Priority, clock, journal, message_id, notify, record, run, say};
-use hotspare_host::prelude::*;
-use hotspare_host::{files, paths};
-use hotspare_local::listener::ControlListener;
-use hotspare_voter::quorum_disk::format::{format_disk, test_disk};
+use hotspare_ipc::listener::ControlListener;
+use hotspare_os::prelude::*;
+use hotspare_os::{files, paths};
+use hotspare_voter_store::quorum_disk::format::{format_disk, test_disk};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -2,8 +2,8 @@
 
 use hotspare_config::Config;
 use hotspare_core::{NodeId, Timestamp};
-use hotspare_local::ResyncSummary;
-use hotspare_local::status::voter::{ReportedCandidate, Takeover, UnitFailure};
+use hotspare_ipc::ResyncSummary;
+use hotspare_ipc::status::voter::{ReportedCandidate, Takeover, UnitFailure};
 use hotspare_wire::{CandidateCondition, CandidateReport, FrameBody, GroupReport};
 use std::collections::BTreeMap;
 use std::time::Duration;

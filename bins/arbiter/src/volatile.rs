@@ -2,7 +2,7 @@
 
 use hotspare_core::voter::{Grant, VolatileState};
 use hotspare_core::{Epoch, Incarnation, LeaseRecord, NodeId, Timestamp};
-use hotspare_host::files;
+use hotspare_os::files;
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::fs::File;

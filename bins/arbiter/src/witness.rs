@@ -16,10 +16,10 @@ mod supervisor;
 use clap::Parser;
 use hotspare_config::PATH;
 use hotspare_daemon::{active_config, clusters, run, say};
-use hotspare_host::paths::{ARBITER_RUNTIME, CONFIG_DIR, SPARE_KEY, WITNESS_STATE};
-use hotspare_host::prelude::*;
-use hotspare_host::{mounts, wait};
-use hotspare_local::status::voter::{self, ClusterStatus};
+use hotspare_ipc::status::voter::{self, ClusterStatus};
+use hotspare_os::paths::{ARBITER_RUNTIME, CONFIG_DIR, SPARE_KEY, WITNESS_STATE};
+use hotspare_os::prelude::*;
+use hotspare_os::{mounts, wait};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
@@ -96,8 +96,7 @@ impl Lock {
     fn try_acquire(self) -> Result<Option<File>> {
         let path = Path::new(ARBITER_RUNTIME).join(format!("{self:?}.lock").to_lowercase());
         let failed = || Exit::CantCreate.context(format!("cannot lock {}", path.display()));
-        hotspare_host::atomic_file::create_directory(Path::new(ARBITER_RUNTIME))
-            .map_err(failed())?;
+        hotspare_os::atomic_file::create_directory(Path::new(ARBITER_RUNTIME)).map_err(failed())?;
         let file = File::options()
             .append(true)
             .create(true)

@@ -13,15 +13,15 @@ use commands::{
 use hotspare_cluster::distribute::RolloutOptions;
 use hotspare_cluster::{impact, switchover};
 use hotspare_daemon::{print, run};
-use hotspare_helpers::keep;
-use hotspare_host::prelude::*;
 use hotspare_node::node;
 use hotspare_operations::{
     drift, force, maintenance, members, pause, rehearse, replace_peer, rotate_key, setup,
     storage_maintenance, voters,
 };
+use hotspare_os::prelude::*;
 use hotspare_status::{metrics, notify, views};
 use hotspare_ui::args::{Args, Command, Explain, VolumeCommand};
+use hotspare_unit_jobs::keep;
 use std::process::ExitCode;
 
 pub use install::EmbeddedFiles;
@@ -136,13 +136,13 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Maintenance { mode, group } => {
             storage_maintenance::run_by_former_name(mode == "on", group.as_deref())
         }
-        Command::Reconcile { remove } => hotspare_helpers::reconcile::run(remove),
-        Command::ControlBus => hotspare_helpers::control_bus::serve(),
+        Command::Reconcile { remove } => hotspare_unit_jobs::reconcile::run(remove),
+        Command::ControlBus => hotspare_unit_jobs::control_bus::serve(),
         Command::ReadDisk { path, bytes } => {
             hotspare_checks::start::print_head(&path, bytes as usize)
         }
         Command::Keep => keep::keep(),
-        Command::Hostname(command) => hotspare_helpers::hostname::run(command),
+        Command::Hostname(command) => hotspare_unit_jobs::hostname::run(command),
         Command::Explain {
             what: Explain::Timing { config },
         } => {

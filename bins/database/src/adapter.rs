@@ -3,8 +3,8 @@
 use crate::cluster::{Cluster, Peer};
 use crate::error;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
-use hotspare_host::prelude::*;
-use hotspare_local::replica::{Inspection, ReplicaRecord};
+use hotspare_ipc::replica::{Inspection, ReplicaRecord};
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;

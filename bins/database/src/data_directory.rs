@@ -1,7 +1,7 @@
 //! Repairs or replaces a data directory so that half-repaired data never starts and old data is kept (U8).
 
 use crate::process::{self, Owner, parent};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

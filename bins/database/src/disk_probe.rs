@@ -3,7 +3,7 @@
 //! A server on a frozen file system or a stalled disk still accepts logins and answers from its cache.
 
 use crate::process::Owner;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use nix::libc::{EIO, EROFS};
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -32,7 +32,7 @@ mod watcher;
 use args::{Args, Command};
 use cluster::Cluster;
 use hotspare_daemon::run;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::process::ExitCode;
 use unit::Unit;
 
@@ -46,7 +46,7 @@ fn error(message: impl std::fmt::Display) -> Failure {
 pub fn main() -> ExitCode {
     run(|args: Args| {
         ensure!(
-            hotspare_host::is_root(),
+            hotspare_os::is_root(),
             NoPerm,
             "only root can run this command"
         );
@@ -117,8 +117,8 @@ fn release(unit: &Unit) -> Result {
              stop the group first."
     );
 
-    if hotspare_host::unit_block::release(&unit.0)? {
-        hotspare_host::systemctl::daemon_reload()?;
+    if hotspare_os::unit_block::release(&unit.0)? {
+        hotspare_os::systemctl::daemon_reload()?;
     }
     if !adapter.is_managed()? {
         unit.start()?;

@@ -1,9 +1,9 @@
 //! Checks on which addresses a server listens. Unlike a connection, this also works on a standby.
 
 use crate::adapter::Adapter;
-use hotspare_host::files;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::Inspection;
+use hotspare_ipc::replica::Inspection;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
 

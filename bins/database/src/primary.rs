@@ -15,10 +15,10 @@ use crate::disk_probe::DiskProbe;
 use crate::{error, select};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::notify;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::{
+use hotspare_ipc::replica::{
     PeerProgress, ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord, SyncState,
 };
+use hotspare_os::prelude::*;
 use members::{Members, Progress, Step};
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Runs programs and accesses files as the database's user.
 
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, process};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, process};
 use nix::unistd::{Gid, Uid, User, fchown, setfsgid, setfsuid};
 use std::ffi::OsStr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::mariadb::Mariadb;
 use crate::postgresql::Postgresql;
 use crate::valkey::Valkey;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 /// Returns the adapter for a unit, judging by its name.
 pub fn detect(unit: &str) -> Result<&'static str> {

@@ -1,8 +1,8 @@
 //! A long-lived SQL client process, which runs a query in about a millisecond.
 
 use crate::{error, process};
-use hotspare_host::prelude::*;
-use hotspare_host::process::one_line;
+use hotspare_os::prelude::*;
+use hotspare_os::process::one_line;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};

@@ -8,9 +8,9 @@ use crate::adapter::{Adapter, Observation};
 use crate::cluster::{Cluster, LeaseClient, Peer, runtime_file};
 use crate::data_directory::is_full;
 use crate::select;
-use hotspare_host::atomic_file;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
+use hotspare_ipc::replica::{ReplicaAction, ReplicaRecord};
+use hotspare_os::atomic_file;
+use hotspare_os::prelude::*;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

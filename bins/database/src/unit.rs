@@ -2,9 +2,9 @@
 
 use crate::error;
 use crate::process::Owner;
-use hotspare_host::prelude::*;
-use hotspare_host::process::one_line;
-use hotspare_host::systemctl;
+use hotspare_os::prelude::*;
+use hotspare_os::process::one_line;
+use hotspare_os::systemctl;
 use std::fmt;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;

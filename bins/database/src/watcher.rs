@@ -1,7 +1,7 @@
 //! Polls a standby in the background, so that an unreachable one never delays the primary's decisions.
 
 use crate::cluster::{Cluster, Peer};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;

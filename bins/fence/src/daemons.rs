@@ -5,10 +5,10 @@
 //! still sending.
 
 use hotspare_config::{Config, FenceProofKind};
-use hotspare_host::paths::HEARTBEAT;
-use hotspare_host::prelude::*;
-use hotspare_local::status::links::LinkStatus;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, Trigger};
+use hotspare_ipc::status::links::LinkStatus;
+use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, Trigger};
+use hotspare_os::paths::HEARTBEAT;
+use hotspare_os::prelude::*;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@ use crate::metadata;
 use crate::pill::PillDisk;
 use crate::switch::{PowerState, PowerSwitch, SwitchError};
 use hotspare_config::{Fence, FenceKind, FenceProofKind};
-use hotspare_host::child::wait_or_kill;
+use hotspare_os::child::wait_or_kill;
 use std::io::{Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

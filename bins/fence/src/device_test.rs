@@ -6,10 +6,10 @@ use crate::{devices, log, metadata, miswired, plan};
 use hotspare_config::{Config, FenceKind, Node};
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_daemon::{Priority, clock, message_id};
-use hotspare_host::atomic_file;
-use hotspare_host::paths::FENCE_TESTS;
-use hotspare_host::prelude::*;
-use hotspare_local::FenceTest;
+use hotspare_ipc::FenceTest;
+use hotspare_os::atomic_file;
+use hotspare_os::paths::FENCE_TESTS;
+use hotspare_os::prelude::*;
 
 use crate::switch::{PowerState, PowerSwitch};
 use std::path::Path;
@@ -69,7 +69,7 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
         log(message_id::FENCE_DEVICE, priority, message, &fields);
     }
 
-    if !hotspare_host::is_root() {
+    if !hotspare_os::is_root() {
         return; // An unprivileged test may fail only for lack of permissions.
     }
     let at_s = Duration::from_nanos(clock::now().boot).as_secs();
@@ -100,8 +100,7 @@ fn test_device(
     if device.fence.is_fabric_fencing() {
         return Err(vec![metadata::FABRIC_AGENT_ERROR.to_owned()]);
     }
-    if let Some(program) = program.filter(|program| hotspare_host::process::find(program).is_none())
-    {
+    if let Some(program) = program.filter(|program| hotspare_os::process::find(program).is_none()) {
         return Err(vec![format!(
             "program {program} not found (PATH: {})",
             std::env::var("PATH").unwrap_or_default()
@@ -148,7 +147,7 @@ fn test_device(
         },
     };
 
-    if hotspare_host::is_root()
+    if hotspare_os::is_root()
         && let Err(error) = miswired::record(
             Path::new(FENCE_TESTS),
             device.node,

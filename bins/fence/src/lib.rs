@@ -26,8 +26,8 @@ use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, FenceProofKind, Node};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::{Priority, identity, journal, message_id, run, strip_controls};
-use hotspare_host::paths::FENCE_TESTS;
-use hotspare_host::prelude::*;
+use hotspare_os::paths::FENCE_TESTS;
+use hotspare_os::prelude::*;
 use pill::PillDisk;
 
 use std::path::Path;
@@ -164,7 +164,7 @@ fn off(config: &Config, node: &Node) -> Result<Exit> {
     let began = Instant::now();
     // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
     // costs the survivor its lease.
-    let urgent = config.fence_votes() || hotspare_local::Trigger::new(name, "fence").is_set();
+    let urgent = config.fence_votes() || hotspare_ipc::Trigger::new(name, "fence").is_set();
     let last_seen = || {
         if urgent {
             live_link_quick(name, config.heartbeat.interval)

@@ -2,7 +2,7 @@
 //! for a node that is merely partitioned, so it proves nothing.
 
 use hotspare_config::{Fence, Node};
-use hotspare_host::{atomic_file, files};
+use hotspare_os::{atomic_file, files};
 use std::io;
 use std::path::{Path, PathBuf};
 

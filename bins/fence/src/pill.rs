@@ -6,7 +6,7 @@ use crate::switch::PowerState;
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::disk::{
     DiskHeartbeat, PoisonPill, beat_block, decode_disk_beat, decode_slot_table, encode_pill,
 };

@@ -9,7 +9,7 @@ pub mod disk;
 pub mod paths;
 
 use hotspare_core::id::fnv1a;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::collections::BTreeSet;
 
 /// A key that is never registered.

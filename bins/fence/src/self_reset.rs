@@ -2,8 +2,8 @@
 //! server whose failure caused the fencing.
 
 use hotspare_daemon::reset;
-use hotspare_host::paths::PILL;
-use hotspare_host::prelude::*;
+use hotspare_os::paths::PILL;
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// Resets the machine. In a container this would reset the host, so it returns and the unit makes systemd reboot

@@ -4,8 +4,8 @@ use crate::reservation::disk::Disk;
 use crate::reservation::{self, LeaseGuarded, Reservations};
 use hotspare_config::Config;
 use hotspare_daemon::clock;
-use hotspare_host::prelude::*;
-use hotspare_local::page::{LeaseState, LeaseWatch};
+use hotspare_ipc::page::{LeaseState, LeaseWatch};
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// Reserves `device` so that no other node can write to it.

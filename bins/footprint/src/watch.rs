@@ -2,7 +2,7 @@
 
 use hotspare_footprint::files::{self, Survey};
 use hotspare_footprint::{accesses::Accesses, places};
-use hotspare_storage::scope::LocalScope;
+use hotspare_volume_steps::scope::LocalScope;
 use nix::errno::Errno;
 use nix::fcntl::AT_FDCWD;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -236,7 +236,7 @@ impl Watcher {
 mod tests {
     use super::*;
     use hotspare_footprint::learned::Learned;
-    use hotspare_host::process::run;
+    use hotspare_os::process::run;
     use nix::sched::{CloneFlags, unshare};
     use serde_json::json;
     use std::fs;

@@ -8,7 +8,7 @@ use hotspare_address::{
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::clock;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 /// The group's service addresses, prepared for quick removal.
 pub struct Addresses {

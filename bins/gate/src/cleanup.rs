@@ -3,9 +3,9 @@
 use crate::args::Args;
 use crate::seal;
 use crate::systemd::{self, unit_name};
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::value;
-use hotspare_local::gate_files::open_file;
+use hotspare_ipc::gate_files::open_file;
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::value;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

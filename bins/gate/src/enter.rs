@@ -2,7 +2,7 @@
 
 use crate::systemd::{self, query_units, unit_name};
 use hotspare_daemon::notify;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::time::Duration;
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);

@@ -1,7 +1,7 @@
 //! The connection over which the lease client reports an early release. Once created, it neither blocks nor allocates.
 
 use hotspare_core::time::nanos;
-use hotspare_local::ControlRequest;
+use hotspare_ipc::ControlRequest;
 use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType, UnixAddr};
 use std::io::{ErrorKind, Read};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
@@ -77,7 +77,7 @@ impl LeaseClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::{Client, ControlReply, IncarnationJson};
+    use hotspare_ipc::{Client, ControlReply, IncarnationJson};
     use std::os::unix::net::UnixListener;
 
     #[test]

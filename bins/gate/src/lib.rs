@@ -33,12 +33,12 @@ use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
-use hotspare_host::invocation::LastInvocation;
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::value;
-use hotspare_host::{files, paths, wait};
-use hotspare_local::page::PageReader;
-use hotspare_local::{Client, ControlReply, ControlRequest, gate_files, mount_point};
+use hotspare_ipc::page::PageReader;
+use hotspare_ipc::{Client, ControlReply, ControlRequest, gate_files, mount_point};
+use hotspare_os::invocation::LastInvocation;
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::value;
+use hotspare_os::{files, paths, wait};
 use lease_client::LeaseClient;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::signal::Signal;
@@ -302,7 +302,7 @@ fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, C
 }
 
 fn open_page(group: &str) -> Result<PageReader> {
-    PageReader::open(&hotspare_local::page::path(group))
+    PageReader::open(&hotspare_ipc::page::path(group))
         .map_err(|error| Failure::new(Exit::OsErr, error))
 }
 

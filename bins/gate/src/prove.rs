@@ -11,12 +11,12 @@ use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
 use hotspare_daemon::{Priority, active_config, clock, message_id, notify};
-use hotspare_host::paths::{GATES, RUNTIME, STALE};
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, systemctl};
-use hotspare_local::gate_files::{self, file, open_file};
-use hotspare_local::page::PageReader;
-use hotspare_local::{Client, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
+use hotspare_ipc::gate_files::{self, file, open_file};
+use hotspare_ipc::page::PageReader;
+use hotspare_ipc::{Client, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
+use hotspare_os::paths::{GATES, RUNTIME, STALE};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, systemctl};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -135,7 +135,7 @@ fn has_applied_change(file: &Path, previous: &[u8]) -> bool {
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime
 /// triggers another run.
 pub fn refresh() -> Result<Exit> {
-    hotspare_local::strays::refresh_request().clear();
+    hotspare_ipc::strays::refresh_request().clear();
     let files = fs::read_dir(STALE).cannot(Exit::OsErr, "read", STALE)?;
     let stale: Vec<PathBuf> = files.filter_map(|entry| Some(entry.ok()?.path())).collect();
     let done = systemctl::command("daemon-reload", &[""; 0]).status();
@@ -171,7 +171,7 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit> {
         args,
     );
     let mut addresses = Addresses::new(&args.address)?;
-    let page = PageReader::open(&hotspare_local::page::path(group))
+    let page = PageReader::open(&hotspare_ipc::page::path(group))
         .ok()
         .and_then(|page| page.read());
     let killed = force_stop(group, &mut slice, &mut addresses, page)?;

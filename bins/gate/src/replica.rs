@@ -7,9 +7,9 @@ use crate::args::Args;
 use crate::slice::Slice;
 use hotspare_config::Group;
 use hotspare_daemon::cgroup;
-use hotspare_host::prelude::*;
-use hotspare_host::{files, systemctl};
-use hotspare_local::gate_files::{file, open_file};
+use hotspare_ipc::gate_files::{file, open_file};
+use hotspare_os::prelude::*;
+use hotspare_os::{files, systemctl};
 use std::path::PathBuf;
 use std::time::Duration;
 

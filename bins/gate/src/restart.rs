@@ -2,10 +2,10 @@
 
 use crate::systemd::{self, target_dependencies, unit_name};
 use hotspare_daemon::clock;
-use hotspare_host::invocation::LastInvocation;
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::value;
-use hotspare_local::gate_files::open_file;
+use hotspare_ipc::gate_files::open_file;
+use hotspare_os::invocation::LastInvocation;
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::value;
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 

@@ -4,11 +4,11 @@
 //! same user, environment and sandbox.
 
 use crate::systemd;
-use hotspare_host::files;
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::{split_list, value};
-use hotspare_local::gate_files::file;
-use hotspare_local::stop_retry::StopRetry;
+use hotspare_ipc::gate_files::file;
+use hotspare_ipc::stop_retry::StopRetry;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::{split_list, value};
 use hotspare_units::text::word;
 use hotspare_units::unit_files::{assignments, normalize, section};
 

@@ -5,8 +5,8 @@
 //! systemd removes an unused slice together with that limit, and runs [`create_sealed`] before starting it again.
 
 use hotspare_daemon::cgroup;
-use hotspare_host::files;
-use hotspare_host::prelude::*;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use std::fs;
 use std::io::{self, ErrorKind};
 

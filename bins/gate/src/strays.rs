@@ -7,11 +7,11 @@
 use crate::slice::LIST_MAX;
 use crate::systemd::{self, PROPERTIES, Unit, query_units, target_dependencies, unit_name};
 use hotspare_daemon::{Priority, cgroup, clock, journal, message_id};
-use hotspare_host::files;
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::value;
-use hotspare_local::gate_files::{external_cgroups, file, open_file};
-use hotspare_local::strays::{self, Recovery, RecoveryAction};
+use hotspare_ipc::gate_files::{external_cgroups, file, open_file};
+use hotspare_ipc::strays::{self, Recovery, RecoveryAction};
+use hotspare_os::files;
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::value;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

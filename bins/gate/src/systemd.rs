@@ -1,8 +1,8 @@
 //! Queries and controls a group's units. The gate must not depend on the bus, so it reads their properties as text.
 
 use hotspare_daemon::cgroup;
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::{self, split_list, value};
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::{self, split_list, value};
 use std::path::{Path, PathBuf};
 
 pub const PROPERTIES: &str = "Id,ActiveState,SubState,Job,ControlGroup,Slice,Result,\

@@ -2,8 +2,8 @@
 //!
 //! systemd would otherwise catch up on a run that the previous primary has already done.
 
-use hotspare_host::prelude::*;
-use hotspare_local::timers::{modified, peer_stamp, set_modified, systemd_stamp};
+use hotspare_ipc::timers::{modified, peer_stamp, set_modified, systemd_stamp};
+use hotspare_os::prelude::*;
 use std::time::SystemTime;
 
 pub fn advance_stamps(timers: &[String]) -> Result<Exit> {

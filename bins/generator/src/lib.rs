@@ -14,8 +14,8 @@ use args::Args;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::active_config::{self, ActiveConfig};
 use hotspare_daemon::{Priority, identity, message_id, run};
-use hotspare_host::atomic_file;
-use hotspare_host::prelude::*;
+use hotspare_os::atomic_file;
+use hotspare_os::prelude::*;
 use hotspare_units::group::{ConfigSource, render_blocked, render_group, render_support};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{Files, former, membership, node};
@@ -224,7 +224,7 @@ fn log_error(message: &str) {
 /// Returns the groups that are primary here, each with the configuration it started with. The host name may have changed since.
 fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc<Config>)> {
     let mut found = Vec::new();
-    for path in hotspare_host::files::list(directory) {
+    for path in hotspare_os::files::list(directory) {
         let Some(name) = path.file_stem().and_then(|stem| stem.to_str()) else {
             continue;
         };

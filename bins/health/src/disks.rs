@@ -1,8 +1,8 @@
 //! Detects slow, hung or offline disks and degraded arrays.
 
 use super::{graded, name};
-use hotspare_host::files;
-use hotspare_local::health::Finding;
+use hotspare_ipc::health::Finding;
+use hotspare_os::files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -177,7 +177,7 @@ fn evaluate(disk: &str, before: IoCounters, now: IoCounters) -> Option<Finding> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::health::Grade;
+    use hotspare_ipc::health::Grade;
     use std::os::unix::fs::symlink;
 
     fn stat(reads: u64, ms: u64, in_flight: u64) -> String {

@@ -1,6 +1,6 @@
 //! Hysteresis for findings: a grade is raised or cleared only after several consecutive samples.
 
-use hotspare_local::health::{Finding, Grade};
+use hotspare_ipc::health::{Finding, Grade};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Consecutive samples needed to raise a grade.

@@ -16,9 +16,9 @@ mod usage;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::{Priority, identity, journal, message_id};
-use hotspare_host::{atomic_file, paths, prelude::*};
-use hotspare_local::health::{Finding, Grade, read, start_findings};
+use hotspare_ipc::health::{Finding, Grade, read, start_findings};
 use hotspare_node::node;
+use hotspare_os::{atomic_file, paths, prelude::*};
 use hysteresis::Hysteresis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::linux::fs::MetadataExt;

@@ -3,8 +3,8 @@
 use super::graded;
 use hotspare_core::Timestamp;
 use hotspare_daemon::clock;
-use hotspare_host::files;
-use hotspare_local::health::Finding;
+use hotspare_ipc::health::Finding;
+use hotspare_os::files;
 use std::time::Duration;
 
 /// The warning threshold for CPU pressure ("some"), in percent.
@@ -160,7 +160,7 @@ impl ClockMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::health::Grade;
+    use hotspare_ipc::health::Grade;
 
     fn grades(found: impl IntoIterator<Item = Finding>) -> Vec<(String, Grade)> {
         found

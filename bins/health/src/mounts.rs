@@ -2,7 +2,7 @@
 
 use hotspare_config::Group;
 use hotspare_daemon::foreign_mounts::MountTable;
-use hotspare_local::health::Finding;
+use hotspare_ipc::health::Finding;
 use hotspare_node::node;
 use hotspare_units::mounts::with_devices;
 use std::collections::BTreeSet;

@@ -3,8 +3,8 @@
 use hotspare_address::Link;
 use hotspare_checks::health::NO_CARRIER;
 use hotspare_config::{Config, Node};
-use hotspare_host::files;
-use hotspare_local::health::Finding;
+use hotspare_ipc::health::Finding;
+use hotspare_os::files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -2,9 +2,9 @@
 
 use super::name;
 use hotspare_daemon::{permissions, shell_quote};
-use hotspare_host::child::{is_still_blocked, wait_or_abandon};
-use hotspare_host::{files, paths, prelude::*, process};
-use hotspare_local::health::Finding;
+use hotspare_ipc::health::Finding;
+use hotspare_os::child::{is_still_blocked, wait_or_abandon};
+use hotspare_os::{files, paths, prelude::*, process};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::io::{PipeReader, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -168,7 +168,7 @@ fn first_line(mut message: PipeReader) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::health::Grade;
+    use hotspare_ipc::health::Grade;
 
     #[test]
     fn a_timeout_is_critical_and_performance_data_is_dropped() {

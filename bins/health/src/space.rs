@@ -1,8 +1,8 @@
 //! File systems that are full, or that the kernel has made read-only.
 
 use hotspare_daemon::shell_quote;
-use hotspare_host::mounts::MountEntry;
-use hotspare_local::health::{Finding, Grade};
+use hotspare_ipc::health::{Finding, Grade};
+use hotspare_os::mounts::MountEntry;
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub struct Mount {
 
 /// Returns the mounts to monitor. `groups` maps mount points to their groups.
 pub fn mounts(groups: &BTreeMap<String, String>) -> Vec<Mount> {
-    select(hotspare_host::mounts::read().unwrap_or_default(), groups)
+    select(hotspare_os::mounts::read().unwrap_or_default(), groups)
 }
 
 fn select(table: Vec<MountEntry>, groups: &BTreeMap<String, String>) -> Vec<Mount> {
@@ -161,11 +161,11 @@ mod tests {
 ";
 
     fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
-        select(hotspare_host::mounts::parse(text.as_bytes()), groups)
+        select(hotspare_os::mounts::parse(text.as_bytes()), groups)
     }
 
     fn unescaped(text: &str) -> String {
-        hotspare_host::mounts::unescape(text.as_bytes())
+        hotspare_os::mounts::unescape(text.as_bytes())
             .display()
             .to_string()
     }

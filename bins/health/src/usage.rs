@@ -4,8 +4,8 @@ use super::space::Mount;
 use hotspare_bus::Unit;
 use hotspare_checks::properties::{LoadedUnits, MANAGED, binds, directories, start_commands};
 use hotspare_config::Group;
-use hotspare_host::paths;
-use hotspare_local::health::{Finding, Grade};
+use hotspare_ipc::health::{Finding, Grade};
+use hotspare_os::paths;
 use hotspare_units::membership;
 use std::path::{Path, PathBuf};
 

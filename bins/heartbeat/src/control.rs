@@ -2,11 +2,11 @@
 
 use crate::peers;
 use hotspare_daemon::try_print;
-use hotspare_host::paths::HEARTBEAT;
-use hotspare_host::prelude::*;
-use hotspare_local::listener::{ControlConnection, ControlListener};
-use hotspare_local::status::links::LinkStatus;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest};
+use hotspare_ipc::listener::{ControlConnection, ControlListener};
+use hotspare_ipc::status::links::LinkStatus;
+use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest};
+use hotspare_os::paths::HEARTBEAT;
+use hotspare_os::prelude::*;
 use serde_json::json;
 use std::path::Path;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::disk::{
     BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat,
     decode_pill, decode_slot_table, encode_disk_beat, encode_slot_table,

@@ -22,7 +22,7 @@ use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{clock, identity, journal, notify, resolver, run};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
 use hotspare_wire::{Endpoint, Service, decode_beat, encode_beat};
 use peers::{LOSS_REPORT, Peers, SETTINGS_REPORT};

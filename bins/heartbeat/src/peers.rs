@@ -6,7 +6,7 @@ use hotspare_config::{Config, Node};
 use hotspare_core::heartbeat::{Beat as Sample, Detector, Health};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Priority, message_id, record};
-use hotspare_local::status::links::LinkStatus;
+use hotspare_ipc::status::links::LinkStatus;
 use hotspare_wire::Heartbeat;
 use hotspare_wire::disk::DiskHeartbeat;
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@
 use hotspare_config::Config;
 use hotspare_daemon::journal::record_now;
 use hotspare_daemon::{Priority, message_id};
-use hotspare_host::paths::PILL;
+use hotspare_os::paths::PILL;
 use hotspare_wire::disk::PoisonPill;
 use std::sync::Once;
 

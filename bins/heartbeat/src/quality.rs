@@ -4,7 +4,7 @@
 //! gaps to make a link lossy, which a reboot or a partition does not produce. Delay is judged only against the other
 //! links to the same peer, which a busy host delays equally.
 
-use hotspare_local::status::links::{HEAVY_LOSS_PERCENT, LinkQuality};
+use hotspare_ipc::status::links::{HEAVY_LOSS_PERCENT, LinkQuality};
 use std::collections::VecDeque;
 use std::time::Duration;
 

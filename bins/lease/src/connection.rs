@@ -1,6 +1,6 @@
 //! Keeps the holder of a lock connected to the lease client, which restarts with every change of the configuration.
 
-use hotspare_local::{Client, ControlReply, ControlRequest, IncarnationJson, StopProof};
+use hotspare_ipc::{Client, ControlReply, ControlRequest, IncarnationJson, StopProof};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub fn send_proof(group: &str, proof: StopProof) {
             .set_timeout(Some(PROOF_TIMEOUT))
             .and_then(|()| client.call(&request))
     };
-    let _ = hotspare_host::wait::until(PROOF_TIMEOUT, 50, || {
+    let _ = hotspare_os::wait::until(PROOF_TIMEOUT, 50, || {
         matches!(
             Client::leased().and_then(send),
             Ok(ControlReply::Done { .. })

@@ -6,12 +6,12 @@
 use crate::connection;
 use hotspare_core::{Incarnation, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_host::files;
-use hotspare_host::prelude::*;
-use hotspare_local::page::{LeaseState, LeaseWatch, PageReader};
-use hotspare_local::{
+use hotspare_ipc::page::{LeaseState, LeaseWatch, PageReader};
+use hotspare_ipc::{
     Client, ControlError, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof,
 };
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -52,7 +52,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
         boot: number(&incarnation_id.boot)?,
         nonce: number(&incarnation_id.nonce)?,
     };
-    let page = PageReader::open(&hotspare_local::page::path(group))
+    let page = PageReader::open(&hotspare_ipc::page::path(group))
         .map_err(|error| Failure::new(Exit::OsErr, error))?;
     let mut lease = LeaseWatch::on(page).filter(|lease| lease.incarnation() == mine);
 

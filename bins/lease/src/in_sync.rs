@@ -1,8 +1,8 @@
 //! `hotspare-lease in-sync`: the in-sync set of a group with a `replica` unit, for scripts.
 
-use hotspare_host::prelude::*;
-use hotspare_local::ControlError;
-use hotspare_local::replica::{ReplicaClient, ReplicaError, ReplicaRecord};
+use hotspare_ipc::ControlError;
+use hotspare_ipc::replica::{ReplicaClient, ReplicaError, ReplicaRecord};
+use hotspare_os::prelude::*;
 use serde_json::json;
 use std::time::Duration;
 

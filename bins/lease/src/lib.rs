@@ -14,8 +14,8 @@ mod in_sync;
 
 use args::{Args, Command};
 use hotspare_daemon::{run, try_print};
-use hotspare_host::prelude::*;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, GroupStatus};
+use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, GroupStatus};
+use hotspare_os::prelude::*;
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Runs blocking work outside the main loop, so that a renewal does not wait for it.
 
-use hotspare_host::Result;
+use hotspare_os::Result;
 use std::io;
 use std::thread::{self, JoinHandle};
 use tokio::runtime::{Builder, Handle};
@@ -47,7 +47,7 @@ mod tests {
         assert!(!stalled.is_finished());
 
         resume
-            .send(Err(hotspare_host::failure!(IoErr, "full")))
+            .send(Err(hotspare_os::failure!(IoErr, "full")))
             .unwrap();
         assert!(!stalled.join().unwrap());
     }

@@ -1,8 +1,8 @@
 //! The daemon's control socket.
 
-use hotspare_host::paths;
-use hotspare_local::calls::{self, CallQueue};
-use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_ipc::calls::{self, CallQueue};
+use hotspare_ipc::{ControlReply, ControlRequest};
+use hotspare_os::paths;
 use std::path::Path;
 use tokio::sync::mpsc::Sender;
 

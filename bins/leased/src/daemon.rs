@@ -20,9 +20,9 @@ use hotspare_core::{GroupId, NodeId};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{clock, identity};
-use hotspare_host::prelude::*;
-use hotspare_host::{files, paths};
-use hotspare_local::status::voter_problems::VoterProblems;
+use hotspare_ipc::status::voter_problems::VoterProblems;
+use hotspare_os::prelude::*;
+use hotspare_os::{files, paths};
 use hotspare_wire::{Endpoint, Frame, FrameBody, Key, Service};
 use placement::Placement;
 use std::collections::BTreeMap;
@@ -101,7 +101,7 @@ impl Daemon {
         let to_voters = Routes::new(&config, &me, Port::Arbiter);
         let to_peers = Routes::new(&config, &me, Port::Lease);
         let (bus, requests) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
-        let _ = hotspare_local::strays::prepare(); // errors are logged on first use
+        let _ = hotspare_ipc::strays::prepare(); // errors are logged on first use
         let node = Self {
             fencing: FenceActions::new(&config),
             placement: Placement::new(&config, &me.name),

@@ -97,7 +97,7 @@ pub struct StopState {
     pub problems: Vec<Reason>,
     /// The active services with `RemainAfterExit=yes`.
     pub active: Vec<String>,
-    pub retries: Vec<hotspare_local::strays::Recovery>,
+    pub retries: Vec<hotspare_ipc::strays::Recovery>,
 }
 
 /// The health of this node, as it concerns one group.

@@ -4,7 +4,7 @@ use crate::control::{Caller, Client};
 use hotspare_config::Group;
 use hotspare_core::Timestamp;
 use hotspare_core::lease::Input;
-use hotspare_local::ControlReply;
+use hotspare_ipc::ControlReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -47,9 +47,9 @@ use hotspare_core::lease::{
 use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, clock};
-use hotspare_host::paths;
-use hotspare_local::ControlReply;
-use hotspare_local::page::PageWriter;
+use hotspare_ipc::ControlReply;
+use hotspare_ipc::page::PageWriter;
+use hotspare_os::paths;
 use hotspare_wire::{Frame, FrameBody};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
@@ -116,7 +116,7 @@ impl GroupDriver {
         boot: u64,
         running: &[RunningGroup],
     ) -> Result<Self, Failure> {
-        let path = hotspare_local::page::path(&group.name);
+        let path = hotspare_ipc::page::path(&group.name);
         let (page, former) =
             PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
         let (pin_file, pin_record) = pin::PinFile::open(&group.name)?;

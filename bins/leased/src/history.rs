@@ -1,9 +1,9 @@
 //! Records failovers to this node on a separate thread, so that leases never wait for the disk.
 
 use crate::background;
-use hotspare_host::prelude::*;
-use hotspare_host::{files, paths};
-use hotspare_local::moves::{self, FailoverRecord};
+use hotspare_ipc::moves::{self, FailoverRecord};
+use hotspare_os::prelude::*;
+use hotspare_os::{files, paths};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

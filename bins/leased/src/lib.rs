@@ -37,7 +37,7 @@ use daemon::Daemon;
 use daemon::main_loop::{Shutdown, serve};
 use hotspare_daemon::reload::reexec;
 use hotspare_daemon::{identity, journal, run, say};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::process::ExitCode;
 
 /// Runs the daemon.

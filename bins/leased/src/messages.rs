@@ -412,7 +412,7 @@ impl MessageContext<'_> {
                 format!(
                     "{} is already primary; {}",
                     self.name(node),
-                    hotspare_local::OTHER_VOTERS
+                    hotspare_ipc::OTHER_VOTERS
                 )
             }
             Verdict::Lost => {

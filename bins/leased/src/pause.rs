@@ -3,7 +3,7 @@
 use crate::background;
 use crate::state_files::state_file;
 use hotspare_core::message::Pause;
-use hotspare_host::{Result, files};
+use hotspare_os::{Result, files};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 

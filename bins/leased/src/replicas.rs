@@ -4,7 +4,7 @@ use crate::control::{Caller, Client};
 use hotspare_config::{Config, Group};
 use hotspare_core::lease::{Input, Lease, ReplicaState};
 use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
-use hotspare_local::{ControlReply, ResyncSummary};
+use hotspare_ipc::{ControlReply, ResyncSummary};
 use hotspare_volume::InSyncRequests;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Names the files of a group that survive a reboot.
 
-use hotspare_host::paths;
+use hotspare_os::paths;
 use std::path::PathBuf;
 
 pub fn state_directory() -> PathBuf {

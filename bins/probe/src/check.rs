@@ -4,8 +4,8 @@ use crate::args::Args;
 use crate::describe;
 use hotspare_core::probe::ProbeCounter;
 use hotspare_daemon::notify;
-use hotspare_host::prelude::*;
-use hotspare_local::{Client, ControlReply, ControlRequest, wait_readable};
+use hotspare_ipc::{Client, ControlReply, ControlRequest, wait_readable};
+use hotspare_os::prelude::*;
 use hotspare_prober::check::ask;
 use std::time::{Duration, Instant};
 

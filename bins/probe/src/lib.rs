@@ -4,7 +4,7 @@
 //! with an error after the configured number of consecutive failures.
 
 #[macro_use]
-extern crate hotspare_host;
+extern crate hotspare_os;
 
 mod args;
 mod check;
@@ -13,7 +13,7 @@ mod uplink;
 use args::Args;
 use hotspare_core::probe::{ProbeCounter, Verdict};
 use hotspare_daemon::{Priority, journal, message_id, notify, record, run};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_prober::check::{Kind, ask};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -2,7 +2,7 @@
 //! neither floods the journal nor stalls the peers. systemd's `RestartSteps=` is unsuitable: it never resets, even for
 //! a daemon that is killed once a month, and older versions lack it.
 
-use hotspare_host::files;
+use hotspare_os::files;
 use std::path::Path;
 use std::time::Duration;
 

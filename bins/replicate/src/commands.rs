@@ -8,7 +8,7 @@ use crate::engine::log;
 use crate::storage::{create, saved::SavedVersions};
 use hotspare_backing::length;
 use hotspare_config::Volume;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_volume::geometry::BLOCK;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -33,7 +33,7 @@ fn call(
         .unwrap_or_default();
     let notice = || eprintln!("hotspare-replicate: waiting for {what}{suffix}");
     ensure!(
-        hotspare_local::wait_readable(client.socket(), limit, notice),
+        hotspare_ipc::wait_readable(client.socket(), limit, notice),
         TempFail,
         "timed out waiting for {what}{suffix}"
     );

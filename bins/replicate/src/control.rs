@@ -1,13 +1,13 @@
 //! The control protocol of the replication daemon (one JSON object per line) and the paths of its runtime files.
 //! `hotspare-replicate serve`, a unit of the primary role, uses it to promote and demote the replica.
 
-use hotspare_host::paths::REPLICAS_DIR;
-use hotspare_host::prelude::*;
-use hotspare_local::calls::RequestType;
-pub use hotspare_local::status::volume::{
+use hotspare_ipc::calls::RequestType;
+pub use hotspare_ipc::status::volume::{
     ReplicaStatus, ReplicationLag, ResyncProgress, VolumeStatus as Status, WriteStall, path,
 };
-use hotspare_local::{Client, ControlError};
+use hotspare_ipc::{Client, ControlError};
+use hotspare_os::paths::REPLICAS_DIR;
+use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;

@@ -40,9 +40,9 @@ use hotspare_backing::job::Job;
 use hotspare_config::Config;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::notify;
-use hotspare_local::ControlRequest;
-use hotspare_local::calls::Call;
-use hotspare_local::page::LeaseWatch;
+use hotspare_ipc::ControlRequest;
+use hotspare_ipc::calls::Call;
+use hotspare_ipc::page::LeaseWatch;
 use hotspare_volume::codec::Message;
 use hotspare_volume::{
     BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind,

@@ -24,7 +24,7 @@ use args::Args;
 use hotspare_backing::length;
 use hotspare_config::{Config, Group, Volume};
 use hotspare_daemon::{block, clock, identity, notify, run};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -152,7 +152,7 @@ fn run_daemon(args: &Args, mut config: Config, volume: &str) -> Result<Exit> {
 
 /// Waits while a command copies or replaces the backing. That must not fail or delay whatever has started this unit.
 fn wait_while_held(volume: &str) {
-    let path = hotspare_local::data_change::replica_hold(volume);
+    let path = hotspare_ipc::data_change::replica_hold(volume);
     while std::fs::File::open(&path).is_ok_and(|file| file.try_lock_shared().is_err()) {
         notify::ready("waiting for a backup or another volume command");
         notify::ping_watchdog();

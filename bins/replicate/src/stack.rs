@@ -4,8 +4,8 @@
 use crate::device::teardown::tear_down;
 use crate::device::topology::BlockDevice;
 use hotspare_config::Volume;
-use hotspare_host::prelude::*;
-use hotspare_host::process;
+use hotspare_os::prelude::*;
+use hotspare_os::process;
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom};
 use std::path::Path;
@@ -42,7 +42,7 @@ pub fn activate(volume: &Volume, group: &str) -> Result<Exit> {
         Exit::Unavailable,
         format!("cannot activate volume {}", volume.name),
     ) {
-        Err(failure) if hotspare_local::gate_files::file(group, "maintenance").exists() => {
+        Err(failure) if hotspare_ipc::gate_files::file(group, "maintenance").exists() => {
             eprintln!("{failure}");
             Ok(Exit::Done)
         }

@@ -10,7 +10,7 @@ pub mod saved;
 pub mod udev;
 
 use hotspare_config::{BackingConfig, Group, Node, Volume};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 /// Returns the location of this node's replica.
 pub fn local_backing<'a>(

@@ -1,6 +1,6 @@
 //! Threads, locks and stop signals.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use nix::sys::signal::{SigSet, Signal};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};

@@ -9,7 +9,7 @@ use hotspare_address::{
 use hotspare_core::Timestamp;
 use hotspare_core::time::nanos;
 use hotspare_daemon::{Priority, clock, message_id, notify, record};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use ipnetwork::IpNetwork;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::net::IpAddr;

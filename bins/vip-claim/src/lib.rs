@@ -20,7 +20,7 @@ use args::{AddressRoute, Args};
 use claim::{Claim, ClaimContext, Events, to_failure};
 use hotspare_address::{InterfaceAddress, Netlink, NetlinkWatch};
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};

@@ -3,7 +3,7 @@
 
 use hotspare_address::{is_link_scoped, tickle};
 use hotspare_daemon::clock;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest};
+use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest};
 use std::net::IpAddr;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Decides whether an address may be configured: always without a group, otherwise only under a valid lease.
 
 use hotspare_core::Timestamp;
-use hotspare_host::prelude::*;
-use hotspare_local::page::{LeaseState, LeaseWatch, PageError};
+use hotspare_ipc::page::{LeaseState, LeaseWatch, PageError};
+use hotspare_os::prelude::*;
 use std::time::Duration;
 
 /// The condition under which an address may be assigned: always, or only under a valid lease.

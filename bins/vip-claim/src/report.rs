@@ -3,7 +3,7 @@
 use crate::claim::{Claim, ClaimError};
 use hotspare_core::time::nanos;
 use hotspare_daemon::clock;
-use hotspare_local::{Client, ControlRequest};
+use hotspare_ipc::{Client, ControlRequest};
 use std::time::Duration;
 
 /// Grace period for an interface that is recreated by a network reconfiguration.

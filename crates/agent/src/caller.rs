@@ -1,6 +1,6 @@
 //! The node's end of the connection to the calling command.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::transport::{self, GREETING, KEEPALIVE, KEEPALIVE_INTERVAL, TIMEOUT};
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::SigSet;

@@ -6,14 +6,14 @@ use hotspare_cluster::{apply, impact};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::{identity, permissions};
-use hotspare_host::paths::{CHANGE_LOCK, CONFIG_REPLACED};
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, paths};
 use hotspare_node::control::call;
 use hotspare_node::edit::{self, parse};
 use hotspare_node::revisions::record_active;
 use hotspare_node::{active, file, key};
-use hotspare_storage::service;
+use hotspare_os::paths::{CHANGE_LOCK, CONFIG_REPLACED};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, paths};
+use hotspare_volume_steps::service;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 

@@ -6,9 +6,9 @@
 use hotspare_checks::host::interface_of;
 use hotspare_config::Config;
 use hotspare_daemon::{clusters, identity};
-use hotspare_host::prelude::*;
-use hotspare_host::process::output;
 use hotspare_node::nftables::{self, MARK};
+use hotspare_os::prelude::*;
+use hotspare_os::process::output;
 use serde_json::Value;
 
 /// The tool that manages a host's packet filter.

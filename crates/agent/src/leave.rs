@@ -5,12 +5,12 @@ use crate::firewall::Firewall;
 use hotspare_cluster::retire;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{active_config, identity, permissions};
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::run_if_present;
-use hotspare_host::{files, paths, process, systemctl};
 use hotspare_node::revisions::RevisionStore;
 use hotspare_node::{active, node};
-use hotspare_storage::service;
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::run_if_present;
+use hotspare_os::{files, paths, process, systemctl};
+use hotspare_volume_steps::service;
 use std::path::Path;
 
 /// Leaves the cluster, after handing this node's groups to another node if one is left.
@@ -110,7 +110,7 @@ fn forget(config: Option<&Config>) -> Result {
     files.extend(active::previous_path(Path::new(PATH)));
     files.extend([PATH, paths::LOCAL_DATA, paths::MEMBERS, paths::RECOVERY].map(Into::into));
     for group in config.iter().flat_map(|config| &config.groups) {
-        files.extend(hotspare_local::health::start_check_files(&group.name));
+        files.extend(hotspare_ipc::health::start_check_files(&group.name));
         files.extend(hotspare_footprint::state_files(group));
     }
     files.extend(files::list(paths::STATE)); // Pause state and failover history.

@@ -20,20 +20,20 @@ use configuration::{
 use hotspare_cluster::{apply, switchover};
 use hotspare_config::PATH;
 use hotspare_daemon::{clusters, identity};
-use hotspare_host::prelude::*;
-use hotspare_host::systemctl::run_if_present;
-use hotspare_host::{files, paths, process, systemctl};
 use hotspare_node::control::call;
 use hotspare_node::edit::{self, parse};
 use hotspare_node::revisions::{RevisionStore, record_active};
 use hotspare_node::{active, key};
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl::run_if_present;
+use hotspare_os::{files, paths, process, systemctl};
 use hotspare_protocol::recipient::{Machine, Recipient};
 use hotspare_protocol::session::HostAction;
 use hotspare_protocol::transport::wait_for_caller;
 use hotspare_protocol::volume::PROGRESS_END;
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_status::timeline;
-use hotspare_storage::service;
+use hotspare_volume_steps::service;
 use std::path::{Path, PathBuf};
 
 const ARBITER: &str = "hotspare-arbiter.service";
@@ -167,7 +167,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         OpenPorts { text } => open_ports(&parse(&text)?).map(done)?,
 
         PrimaryGroups => primary_groups().join("\n").into(),
-        Status => NodeReply::json(&call(&hotspare_local::ControlRequest::Status)?),
+        Status => NodeReply::json(&call(&hotspare_ipc::ControlRequest::Status)?),
         VoterStatus => serde_json::json!(active::voter_status()).to_string().into(),
         FenceStatus { text, name } => fence_status(&text, &name)?.into(),
         Journal { units } => timeline::journal(&units)?.into(),
@@ -184,7 +184,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
             name,
             action,
             disk,
-        } => hotspare_storage::handle(&text, &name, action, disk)?.into(),
+        } => hotspare_volume_steps::handle(&text, &name, action, disk)?.into(),
         Footprint { group, act, draft } => {
             hotspare_footprint::handle(&group, act, draft.as_deref())?.into()
         }
@@ -233,7 +233,7 @@ fn handle_host(action: HostAction) -> Result {
         } => service::start_primary(&group),
         HostAction::Configure { before, text } => configure(&before, &text),
         HostAction::Note { subject, text } => {
-            hotspare_local::unfinished::store(&subject, text.as_deref())
+            hotspare_ipc::unfinished::store(&subject, text.as_deref())
         }
         HostAction::Enable => run_if_present("enable --no-reload", &["hotspare.target"]),
         HostAction::CheckUnits { units } => service::check_units(&units),

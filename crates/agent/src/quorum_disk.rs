@@ -2,8 +2,8 @@
 
 use hotspare_config::Config;
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
-use hotspare_host::process;
+use hotspare_os::prelude::*;
+use hotspare_os::process;
 use hotspare_protocol::quorum_disk::DiskAction;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
@@ -17,8 +17,10 @@ pub fn handle(config: &Config, device: &str, action: DiskAction) -> Result<Strin
         Path::new(device),
     )?;
     match action {
-        DiskAction::Inspect => hotspare_voter::quorum_disk::format::inspect_disk(Path::new(device))
-            .map(|state| serde_json::json!(state).to_string()),
+        DiskAction::Inspect => {
+            hotspare_voter_store::quorum_disk::format::inspect_disk(Path::new(device))
+                .map(|state| serde_json::json!(state).to_string())
+        }
         DiskAction::Format => run_arbiter(&[
             "--format-disk",
             device,

@@ -3,11 +3,11 @@
 //! A session ends with a reboot, and hotspare-recover.service then runs its recovery. The node starts its groups
 //! meanwhile. That is safe after every step, because a standby without the data also has a [`data_change`] marker.
 
-use hotspare_host::paths::{RECOVERY, SESSION};
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, process, wait};
-use hotspare_local::data_change;
+use hotspare_ipc::data_change;
 use hotspare_node::{active, control};
+use hotspare_os::paths::{RECOVERY, SESSION};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, process, wait};
 use hotspare_protocol::session::{HostAction, Recovery, SessionAction, StandbyWait};
 use hotspare_protocol::transport::READY;
 use hotspare_protocol::{NodeReply, NodeRequest};

@@ -11,7 +11,7 @@ use crate::buffer::{ALIGN, Buffer};
 use crate::direct::DirectFile;
 use crate::external::ExternalMetadata;
 use hotspare_config::BackingConfig;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_volume::bitmap::DirtyBitmaps;
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::layout::{

@@ -6,7 +6,7 @@
 
 use crate::buffer::{ALIGN, Buffer};
 use hotspare_daemon::block;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::sectors::LOGICAL_MAX;
 use hotspare_volume::{Range, SectorSizes};
@@ -61,7 +61,7 @@ impl Drop for RangeLock<'_> {
 /// Retries an operation while the backing is busy, up to the timeout.
 fn retry_while_busy<T>(attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     use io::ErrorKind::{ResourceBusy, WouldBlock};
-    hotspare_host::wait::poll(TIMEOUT, 20, attempt, |result| {
+    hotspare_os::wait::poll(TIMEOUT, 20, attempt, |result| {
         !matches!(
             result.as_ref().map_err(io::Error::kind),
             Err(ResourceBusy | WouldBlock)

@@ -6,8 +6,8 @@
 //! Internal metadata travels with its data. An external file could be applied to a replacement disk and declare it in
 //! sync. The header therefore identifies the disk, and the file is rejected with any other.
 
-use hotspare_host::files;
-use hotspare_host::prelude::*;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use hotspare_volume::layout::METADATA_BLOCK;
 use nix::sys::stat::{major, minor};
 use std::fs::{self, File};

@@ -6,7 +6,7 @@
 use crate::backing::Backing;
 use crate::length;
 use blake2::{Blake2s256, Digest};
-use hotspare_host::files;
+use hotspare_os::files;
 use hotspare_volume::Range;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};

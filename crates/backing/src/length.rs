@@ -1,8 +1,8 @@
 //! Records the size of a backing when its metadata was written. Internal metadata is at the end, so it could not be
 //! found after the backing has grown.
 
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, paths};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, paths};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};

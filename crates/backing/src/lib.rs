@@ -1,7 +1,7 @@
 //! The disk below a replica, with its metadata.
 
 #[macro_use]
-extern crate hotspare_host;
+extern crate hotspare_os;
 
 pub mod backing;
 pub mod buffer;

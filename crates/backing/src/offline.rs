@@ -5,7 +5,7 @@ use super::external::ExternalMetadata;
 use super::length;
 use hotspare_config::BackingConfig;
 use hotspare_core::{Epoch, NodeId};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::history::History;
 use hotspare_volume::layout::{self, METADATA_BLOCK, PEERS_MAX};

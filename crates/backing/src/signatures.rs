@@ -2,8 +2,8 @@
 //! containers, including those at the end of the disk. It uses libblkid through `wipefs`, which every systemd
 //! distribution has, to avoid linking a shared library.
 
-use hotspare_host::prelude::*;
-use hotspare_host::process;
+use hotspare_os::prelude::*;
+use hotspare_os::process;
 use serde::Deserialize;
 use std::fmt;
 use std::path::Path;

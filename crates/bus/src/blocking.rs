@@ -26,7 +26,7 @@ pub struct Connection(BufReader<UnixStream>);
 
 impl Connection {
     pub fn open() -> Result<Self> {
-        if hotspare_host::is_root()
+        if hotspare_os::is_root()
             && let Ok(stream) = UnixStream::connect("/run/systemd/private")
         {
             return Self::authenticate(stream);

@@ -1,8 +1,8 @@
 //! Reads systemd's units as typed values. org.freedesktop.systemd1(5) lists the properties and their types.
 
 use crate::blocking::Connection;
-use hotspare_host::invocation::LastInvocation;
-use hotspare_host::prelude::*;
+use hotspare_os::invocation::LastInvocation;
+use hotspare_os::prelude::*;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,11 +4,11 @@ use super::Report;
 use hotspare_bus::{Unit, unit};
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::JoinStage;
-use hotspare_host::systemctl;
-use hotspare_local::status::voter::{ClusterStatus, VotingState};
-use hotspare_local::{ControlReply, ControlRequest, FenceStatus};
+use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
+use hotspare_ipc::{ControlReply, ControlRequest, FenceStatus};
 use hotspare_node::active::{self, drift, running_config};
 use hotspare_node::control;
+use hotspare_os::systemctl;
 
 pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
     let mut wanted = Vec::new();
@@ -108,7 +108,7 @@ pub fn reachable(report: &mut Report) {
     };
     let has_mismatch = hotspare_daemon::admission::voters::has_voter_mismatch(&status);
     if has_mismatch {
-        report.bad("voter", hotspare_local::OTHER_VOTERS);
+        report.bad("voter", hotspare_ipc::OTHER_VOTERS);
     }
 
     for group in &status.groups {
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_quorum_disk_that_answers_but_cannot_be_written_is_reported() {
-        use hotspare_local::status::voter::VoterGroup;
+        use hotspare_ipc::status::voter::VoterGroup;
         let config = Config::parse(
             "test",
             include_str!("../../../kdl-examples/quorum-disk.kdl"),

@@ -2,7 +2,7 @@
 
 use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
-use hotspare_host::{prelude::*, process};
+use hotspare_os::{prelude::*, process};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::time::Duration;

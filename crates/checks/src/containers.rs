@@ -5,8 +5,8 @@ use crate::properties::start_commands;
 use crate::start::read_head;
 use hotspare_bus::Unit;
 use hotspare_config::Group;
-use hotspare_host::known_services::LAUNCHERS;
-use hotspare_host::process;
+use hotspare_os::known_services::LAUNCHERS;
+use hotspare_os::process;
 use serde_json::Value;
 use std::process::Command;
 

@@ -1,9 +1,9 @@
 //! Reads and formats the findings that `hotspare-health` publishes.
 
 use hotspare_address::Link;
-use hotspare_host::paths::FINDINGS_FILE;
-use hotspare_host::{files, prelude::*};
-use hotspare_local::health::{Finding, Grade, STALE_AFTER, read};
+use hotspare_ipc::health::{Finding, Grade, STALE_AFTER, read};
+use hotspare_os::paths::FINDINGS_FILE;
+use hotspare_os::{files, prelude::*};
 use hotspare_ui::color::Paint;
 use std::path::Path;
 use std::time::Duration;

@@ -25,8 +25,8 @@ pub mod volumes;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::identity;
-use hotspare_host::known_services::dummy_unit;
-use hotspare_host::prelude::*;
+use hotspare_os::known_services::dummy_unit;
+use hotspare_os::prelude::*;
 use hotspare_units::membership::{self, Members, MembersByGroup};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{former, mounts};
@@ -34,7 +34,7 @@ use properties::LoadedUnits;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-pub use hotspare_local::health::{Finding, Grade};
+pub use hotspare_ipc::health::{Finding, Grade};
 
 /// Collects the findings of `doctor`, whose text includes the fix.
 #[derive(Default)]

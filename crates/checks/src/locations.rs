@@ -2,8 +2,8 @@
 
 use hotspare_config::{Config, limits};
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
 use hotspare_node::active;
+use hotspare_os::prelude::*;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -3,7 +3,7 @@
 use super::Report;
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::resolver;
-use hotspare_host::process::output;
+use hotspare_os::process::output;
 use std::net::IpAddr;
 
 /// The size of the IP and ICMP headers, for IPv4 and IPv6.

@@ -1,7 +1,7 @@
 //! Derives the programs that hotspare runs as root from the configuration. Write access to one gives root access.
 
 use hotspare_config::{Config, FenceKind, ProbeKind};
-use hotspare_host::{files, paths, process};
+use hotspare_os::{files, paths, process};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 

@@ -3,8 +3,8 @@
 use hotspare_bus::Unit;
 use hotspare_bus::unit::ExecCommand;
 use hotspare_config::Group;
-use hotspare_host::process::{self};
-use hotspare_host::systemctl::split_list;
+use hotspare_os::process::{self};
+use hotspare_os::systemctl::split_list;
 use hotspare_units::hostname::original_command;
 use hotspare_units::membership::{PULLED_IN_BY, UnitGraph, has_other_users};
 use hotspare_units::unit_files::UnitFiles;

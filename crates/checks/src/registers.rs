@@ -3,10 +3,10 @@
 use super::Report;
 use hotspare_config::Config;
 use hotspare_core::joining::JoinStage;
-use hotspare_host::paths::ARBITER_STATE;
-use hotspare_local::NodeStatus;
-use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VotingState};
+use hotspare_ipc::NodeStatus;
+use hotspare_ipc::status::voter::{ClusterStatus, VoterGroup, VotingState};
 use hotspare_node::{active, control};
+use hotspare_os::paths::ARBITER_STATE;
 
 const SECTION: &str = "\"The voters wait for each other\" in troubleshooting.md";
 
@@ -87,8 +87,8 @@ fn deadlock(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::status::voter::VoterRecord;
-    use hotspare_local::{GroupStatus, VoterSummary};
+    use hotspare_ipc::status::voter::VoterRecord;
+    use hotspare_ipc::{GroupStatus, VoterSummary};
 
     fn diagnose(text: &str, state: VotingState, others_run: bool) -> Option<String> {
         let config = Config::parse("cluster.kdl", text).unwrap();

@@ -21,9 +21,9 @@ use super::Report;
 use super::properties::LoadedUnits;
 use group::GroupCheck;
 use hotspare_config::{Config, Group, Node};
-use hotspare_host::{atomic_file, paths};
-use hotspare_local::gate_files;
-use hotspare_local::health::{Finding, Grade, runs_here, start_check_files};
+use hotspare_ipc::gate_files;
+use hotspare_ipc::health::{Finding, Grade, runs_here, start_check_files};
+use hotspare_os::{atomic_file, paths};
 use hotspare_units::membership::{self};
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -121,7 +121,7 @@ fn check_groups(
 
     for group in groups {
         let name = &group.name;
-        if !hotspare_host::is_root() {
+        if !hotspare_os::is_root() {
             report.warn(
                 "start",
                 format!("checking whether {name} can start requires root: sudo hotspare doctor"),

@@ -2,7 +2,7 @@
 
 use hotspare_bus::Unit;
 use hotspare_bus::unit::ExecCommand;
-use hotspare_host::systemctl::split_list;
+use hotspare_os::systemctl::split_list;
 use hotspare_units::unit_files::assignments;
 
 const STRINGS: &str = "ActiveState FragmentPath Group LoadState ProtectHome Result RootDirectory \

@@ -3,9 +3,9 @@
 use super::Report;
 use hotspare_config::{Config, Frontend, Group, Node, Volume};
 use hotspare_daemon::block;
-use hotspare_host::process::{self};
-use hotspare_host::{paths, prelude::*};
-use hotspare_local::status::volume::VolumeStatus;
+use hotspare_ipc::status::volume::VolumeStatus;
+use hotspare_os::process::{self};
+use hotspare_os::{paths, prelude::*};
 use nix::sys::statfs::{FsType, statfs};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
@@ -212,7 +212,7 @@ fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, repor
 mod tests {
     use super::*;
     use crate::Grade;
-    use hotspare_local::status::volume::ReplicaStatus;
+    use hotspare_ipc::status::volume::ReplicaStatus;
 
     #[test]
     fn reports_replica_problems() {

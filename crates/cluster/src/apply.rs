@@ -5,13 +5,13 @@ use hotspare_bus::unit;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::{Change, Facts, Origin, data, voters};
 use hotspare_daemon::{active_config, disk_socket, identity, permissions};
-use hotspare_host::paths::{self, REPLICAS_DIR};
-use hotspare_host::prelude::*;
-use hotspare_host::{files, systemctl, wait};
-use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
+use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
 use hotspare_node::active::{deferred_changes, last_applied};
 use hotspare_node::{control, revisions};
+use hotspare_os::paths::{self, REPLICAS_DIR};
+use hotspare_os::prelude::*;
+use hotspare_os::{files, systemctl, wait};
 use std::path::Path;
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ fn reload_systemd(config: &Config) -> Result {
     // A former mount point must be writable before the services start in it.
     let mounts = config.groups.iter().flat_map(hotspare_units::mounts::outer);
     let mount_points: Vec<&Path> = mounts.map(|mount| Path::new(&mount.mount_point)).collect();
-    if let Err(failure) = hotspare_local::mount_point::release_except(&mount_points) {
+    if let Err(failure) = hotspare_ipc::mount_point::release_except(&mount_points) {
         eprintln!("hotspare: {failure}");
     }
 

@@ -4,9 +4,9 @@ use crate::lines::{Line, group_blocks};
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::admission::{self, Facts, Origin, generated};
 use hotspare_daemon::{active_config, identity, permissions};
-use hotspare_host::prelude::*;
 use hotspare_node::active::{last_applied, running_config, voter_status_of};
 use hotspare_node::{active, control, edit};
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// Returns whether `file` belongs to a NixOS generation, which is checked before the switch to it.
@@ -72,7 +72,7 @@ pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
     }
 
     // The switch that follows restarts the daemons without another command.
-    if is_generation(file) && hotspare_host::is_root() {
+    if is_generation(file) && hotspare_os::is_root() {
         active_config::approve(&config)?;
     }
     say!("{}", effects.join("\n"));

@@ -1,7 +1,7 @@
 //! Finds and builds the lines of a configuration document.
 
 use hotspare_config::{PATH, quoted};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use kdl::{KdlDocument, KdlNode};
 
 /// Accessors for the strings in a line.

@@ -6,11 +6,11 @@
 use super::procedure::{Cluster, Plan};
 use super::volume::{ClusterVolume, LAST_PASS};
 use crate::ensure_no_problems;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::{Account, DataFacts, MigrationRole, VolumeAction};
-use hotspare_storage::service::is_named_after;
 use hotspare_ui::args::DataOptions;
 use hotspare_ui::format::bytes;
+use hotspare_volume_steps::service::is_named_after;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DEFAULT_SIZE_MIN: u64 = 1 << 30;

@@ -1,7 +1,7 @@
 //! Tests with real packets that every candidate reaches the ports it needs, and opens firewalls that block them.
 
 use hotspare_config::{Config, Link, Node};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::ports::Probe;
 use hotspare_remote::{Facts, NodeReply, NodeRequest, call, hold, login};
 use std::collections::{BTreeMap, BTreeSet};

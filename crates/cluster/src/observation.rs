@@ -1,11 +1,11 @@
 //! What this node's daemons have heard from the other nodes, for commands that depend on a node being off.
 
 use hotspare_config::Config;
-use hotspare_host::prelude::*;
-use hotspare_local::status::links::{self, LinkStatus};
-use hotspare_local::status::voter::{ClusterStatus, ReportedCandidate};
-use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
+use hotspare_ipc::status::links::{self, LinkStatus};
+use hotspare_ipc::status::voter::{ClusterStatus, ReportedCandidate};
+use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
 use hotspare_node::{active, control};
+use hotspare_os::prelude::*;
 use std::time::Duration;
 
 /// The time for a handshake and for the messages that are sent every second, in addition to one round of hellos.

@@ -1,6 +1,6 @@
 //! Errors for changes that are refused before they start.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 pub fn preflight_error(problems: &[String]) -> Failure {
     failure!(No, "no changes were made:\n  {}", problems.join("\n  "))

@@ -17,7 +17,7 @@ pub use cluster::{Cluster, SshCluster};
 pub use wait::{Condition, group_status, service_failure};
 
 use hotspare_daemon::print;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
 use hotspare_remote::NodeRequest;
 use hotspare_ui::args::Confirmation;

@@ -3,11 +3,11 @@
 use crate::preflight_error;
 use hotspare_config::{Config, quoted};
 use hotspare_daemon::shell_quote;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
 use hotspare_protocol::quorum_disk::DiskAction;
 use hotspare_remote::{Node, NodeRequest};
-use hotspare_voter::quorum_disk::format::{DiskContent, DiskState};
+use hotspare_voter_store::quorum_disk::format::{DiskContent, DiskState};
 use kdl::KdlDocument;
 
 /// Stands for the name that formatting will generate.

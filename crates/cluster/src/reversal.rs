@@ -7,9 +7,9 @@ use crate::ensure_no_problems;
 use hotspare_config::{Config, Group, Volume};
 use hotspare_daemon::admission::data::{has_volume, shares_backing};
 use hotspare_daemon::admission::local_data;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::RevisionStore;
+use hotspare_os::prelude::*;
 use hotspare_remote::Node;
 
 /// How a configuration is being activated.

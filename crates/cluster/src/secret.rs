@@ -1,6 +1,6 @@
 //! Detects a running daemon that has an outdated cluster secret.
 
-use hotspare_host::{paths, systemctl};
+use hotspare_os::{paths, systemctl};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,8 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
-use hotspare_host::prelude::*;
-use hotspare_local::{ControlReply, ControlRequest, Role};
+use hotspare_ipc::{ControlReply, ControlRequest, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
+use hotspare_os::prelude::*;
 
 /// The progress of the group's start on the new primary.
 #[derive(Debug)]

@@ -1,8 +1,8 @@
 //! Notes the running command on all nodes, so that status shows it until it has finished.
 
 use hotspare_daemon::{identity, shell_quote};
-use hotspare_host::prelude::*;
-use hotspare_local::unfinished;
+use hotspare_ipc::unfinished;
+use hotspare_os::prelude::*;
 use hotspare_protocol::session::HostAction;
 
 /// Describes this process's command, and how to continue or reverse it.

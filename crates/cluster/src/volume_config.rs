@@ -3,11 +3,11 @@
 use crate::lines::Line;
 use hotspare_config::{Volume, quoted};
 use hotspare_daemon::shell_quote;
-use hotspare_host::paths::VOLUMES;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
-use hotspare_storage::directories::{common_mount_point, data_directories};
+use hotspare_os::paths::VOLUMES;
+use hotspare_os::prelude::*;
 use hotspare_ui::args::DataOptions;
+use hotspare_volume_steps::directories::{common_mount_point, data_directories};
 use kdl::{KdlDocument, KdlNode};
 use std::path::Path;
 

@@ -6,8 +6,8 @@ use hotspare_core::NodeId;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_daemon::admission::voters::roster;
 pub use hotspare_daemon::admission::voters::{obstacle, progress};
-use hotspare_host::prelude::*;
 use hotspare_node::edit::{parse, set_string};
+use hotspare_os::prelude::*;
 use kdl::{KdlDocument, KdlNode};
 
 /// Returns the names of `ids` in the order of the configuration.
@@ -254,7 +254,7 @@ mod tests {
     use hotspare_core::membership::Phase;
     use hotspare_daemon::admission::voters::{ends_joint_stage, follows};
     use hotspare_daemon::identity::voter_list;
-    use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
+    use hotspare_ipc::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
 
     const PREPARE: &str = include_str!("../../../kdl-examples/voter-change.kdl");
 

@@ -5,8 +5,8 @@ use crate::admission::{self, Facts};
 use crate::journal::{self, Priority};
 use crate::message_id;
 use hotspare_config::{Config, LoadError};
-use hotspare_host::files;
-use hotspare_host::paths::{APPROVED, LAST_GOOD, RUNTIME};
+use hotspare_os::files;
+use hotspare_os::paths::{APPROVED, LAST_GOOD, RUNTIME};
 use std::path::{Path, PathBuf};
 
 /// The maximum length of a logged error. A file in the wrong format can have an error on every line.
@@ -99,12 +99,12 @@ fn loader_facts(file: &Path, before: &Config, after: &Config) -> Facts {
 }
 
 /// Tells the loaders that a command has checked `config`. This bridges the time until it is the last good copy.
-pub fn approve(config: &Config) -> hotspare_host::Result {
+pub fn approve(config: &Config) -> hotspare_os::Result {
     files::write(APPROVED, config.digest.to_string(), 0o644)
 }
 
 /// Loads `file` itself, and fails if it is invalid or refused.
-pub fn load_admitted(file: &Path) -> hotspare_host::Result<Config> {
+pub fn load_admitted(file: &Path) -> hotspare_os::Result<Config> {
     let found = find(file, hotspare_config::load)?;
     if let Some(why) = found.refused {
         ensure!(
@@ -125,7 +125,7 @@ pub fn load_admitted(file: &Path) -> hotspare_host::Result<Config> {
 }
 
 /// Like [`load_admitted`], but passes over a generated file, which an operator cannot restore.
-pub fn load_current(file: &Path) -> hotspare_host::Result<Config> {
+pub fn load_current(file: &Path) -> hotspare_os::Result<Config> {
     if is_generated(file) {
         return Ok(find(file, hotspare_config::load)?.config);
     }

@@ -15,7 +15,7 @@ pub mod voters;
 
 pub use facts::{Facts, Origin};
 use hotspare_config::Config;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 /// A change of the configuration on one node.
 pub struct Change<'a> {

@@ -1,7 +1,7 @@
 //! Finds the local users and aliases of block devices.
 
 use hotspare_config::Config;
-use hotspare_host::{files, mounts};
+use hotspare_os::{files, mounts};
 use rustix::fs::{AtFlags, CWD, StatxFlags, major, makedev, minor, statx};
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};

@@ -6,8 +6,8 @@
 use crate::permissions::other_cluster_files;
 use crate::{active_config, identity};
 use hotspare_config::{Config, Node, PATH};
-use hotspare_host::paths::CLUSTERS;
-use hotspare_host::prelude::*;
+use hotspare_os::paths::CLUSTERS;
+use hotspare_os::prelude::*;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,7 @@
 //! because the disk's voter can hang in I/O.
 
 use hotspare_core::NodeId;
-use hotspare_host::paths::QUORUM_DISKS;
+use hotspare_os::paths::QUORUM_DISKS;
 use hotspare_wire::{Frame, decode, encode};
 use std::collections::BTreeMap;
 use std::io;

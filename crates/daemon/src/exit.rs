@@ -1,6 +1,6 @@
 //! The common `main` wrapper, which turns a result into an exit status.
 
-pub use hotspare_host::{Exit, Failure};
+pub use hotspare_os::{Exit, Failure};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 

@@ -5,7 +5,7 @@
 //! and cannot block on a file server.
 
 use crate::Result;
-use hotspare_host::mounts::{self, MountEntry};
+use hotspare_os::mounts::{self, MountEntry};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! Runtime support shared by all programs: start-up, identity, clocks, logging and systemd notifications.
 
 #[macro_use]
-extern crate hotspare_host;
+extern crate hotspare_os;
 
 #[macro_use]
 mod print;
@@ -33,6 +33,6 @@ pub mod selinux;
 pub mod watchdog;
 
 pub use exit::{run, set_version};
-pub use hotspare_host::{Annotate, Context, Exit, Failure, Result, cmd, ensure, fail, failure};
+pub use hotspare_os::{Annotate, Context, Exit, Failure, Result, cmd, ensure, fail, failure};
 pub use journal::{Priority, record};
 pub use print::{escape_controls, print, print_error, shell_quote, strip_controls, try_print};

@@ -6,7 +6,7 @@
 use crate::clock;
 use hotspare_config::{Link, Node};
 use hotspare_core::probation::PROBATION;
-use hotspare_host::{atomic_file, files};
+use hotspare_os::{atomic_file, files};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;

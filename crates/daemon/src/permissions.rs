@@ -1,7 +1,7 @@
 //! Permission checks for configuration and key files. They evaluate mode bits, because root can read everything.
 
 use hotspare_config::PATH;
-use hotspare_host::paths::CLUSTERS;
+use hotspare_os::paths::CLUSTERS;
 use std::fs::{File, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -106,7 +106,7 @@ pub fn is_installed(file: &Path) -> bool {
 /// Returns the configuration files in clusters.d.
 #[must_use]
 pub fn other_cluster_files() -> Vec<PathBuf> {
-    hotspare_host::files::list(CLUSTERS)
+    hotspare_os::files::list(CLUSTERS)
         .filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
         .collect()
 }

@@ -1,7 +1,7 @@
 //! Output that never panics and never passes control sequences to a terminal. Unlike with `println!`, a program whose
 //! standard output fails finishes its work and then exits with status 74. Errors on standard error are ignored.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::fmt::{Display, Write as _};
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;

@@ -2,7 +2,7 @@
 //! overloaded host.
 
 use crate::{active_config, identity, journal};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 

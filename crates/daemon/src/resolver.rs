@@ -4,7 +4,7 @@
 //! the result is saved, so that a node can restart while DNS is down or is served by the cluster itself.
 
 use hotspare_config::Link;
-use hotspare_host::atomic_file;
+use hotspare_os::atomic_file;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};

@@ -1,7 +1,7 @@
 //! Inspects hardware watchdogs through sysfs. They reset a machine whose kernel or systemd hangs. The devices are never
 //! opened, because systemd owns them.
 
-use hotspare_host::files;
+use hotspare_os::files;
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The test client of a drill, which polls the service from another node and measures the longest outage.
 
 use hotspare_config::{Group, ProbeKind};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_prober::check::Kind;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};

@@ -3,9 +3,9 @@
 //! The file has one JSON result per line, oldest first.
 
 use hotspare_daemon::{Priority, journal, message_id, print};
-use hotspare_host::paths::DRILLS;
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, process};
+use hotspare_os::paths::DRILLS;
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, process};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

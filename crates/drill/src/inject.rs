@@ -4,9 +4,9 @@
 use hotspare_checks::host;
 use hotspare_config::{Config, Node};
 use hotspare_daemon::reset;
-use hotspare_host::prelude::*;
-use hotspare_host::process;
-use hotspare_host::process::output;
+use hotspare_os::prelude::*;
+use hotspare_os::process;
+use hotspare_os::process::output;
 use std::process::Command;
 use std::time::Duration;
 
@@ -57,11 +57,7 @@ pub fn start(arguments: &[&str], seconds: u64) -> Result {
 pub fn run(arguments: &[String]) -> Result<Exit> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let wrong = || failure!(Usage, "unknown fault \"{}\"", arguments.join(" "));
-    ensure!(
-        hotspare_host::is_root(),
-        NoPerm,
-        "this command requires root"
-    );
+    ensure!(hotspare_os::is_root(), NoPerm, "this command requires root");
 
     match arguments.as_slice() {
         ["heal", "power", ..] => {}

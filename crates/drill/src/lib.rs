@@ -15,8 +15,8 @@ mod plan;
 
 use history::{DrillResult, seconds};
 use hotspare_daemon::print;
-use hotspare_host::prelude::*;
 use hotspare_node::{hook, node};
+use hotspare_os::prelude::*;
 use hotspare_protocol::{DrillAction, NodeRequest};
 use hotspare_status::assessment;
 use hotspare_status::snapshot::Snapshot;
@@ -61,11 +61,7 @@ pub fn drill(args: &Drill) -> Result<Exit> {
 
 /// Runs one drill and returns its exit status and summary.
 fn run(what: Fault, args: &Drill) -> Result<(Exit, String)> {
-    ensure!(
-        hotspare_host::is_root(),
-        NoPerm,
-        "this command requires root"
-    );
+    ensure!(hotspare_os::is_root(), NoPerm, "this command requires root");
 
     let snapshot = Snapshot::collect()?;
     let plan = Plan::new(&snapshot, what, args)?;

@@ -5,7 +5,7 @@ use crate::{agent, client};
 use clap::ValueEnum;
 use hotspare_backing::DISK_TIMEOUT;
 use hotspare_config::{Config, Group};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::{DrillAction, NodeRequest};
 use hotspare_status::assessment::assess;
 use hotspare_status::forecast;

@@ -3,7 +3,7 @@
 use hotspare_config::Group;
 use hotspare_node::slice;
 use hotspare_protocol::footprint::Activity;
-use hotspare_storage::service::{is_named_after, subdirectories};
+use hotspare_volume_steps::service::{is_named_after, subdirectories};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const EPHEMERAL_PORTS: std::ops::Range<u16> = 32768..61000;
 
 pub fn observe(group: &Group) -> io::Result<Activity> {
-    if !hotspare_local::health::runs_here(&group.name) {
+    if !hotspare_ipc::health::runs_here(&group.name) {
         return Err(io::Error::other(format!(
             "group {} does not run here",
             group.name
@@ -68,7 +68,7 @@ pub fn listeners(descriptors: &[slice::Descriptor]) -> io::Result<Vec<Listener>>
         ("udp6", "UDP"),
     ] {
         let text =
-            hotspare_host::files::if_exists(std::fs::read_to_string(format!("/proc/net/{table}")))?
+            hotspare_os::files::if_exists(std::fs::read_to_string(format!("/proc/net/{table}")))?
                 .unwrap_or_default();
         let sockets = text
             .lines()

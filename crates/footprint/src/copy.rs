@@ -1,13 +1,13 @@
 //! Replaces a configuration file with that of another node.
 
 use super::{create_private_directory, files, places};
-use hotspare_host::paths::FOOTPRINT_STATE;
-use hotspare_host::prelude::*;
+use hotspare_os::paths::FOOTPRINT_STATE;
+use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Content, Entry};
 use hotspare_protocol::volume::Account;
-use hotspare_storage::ownership::ACLS;
-use hotspare_storage::scope::LocalScope;
-use hotspare_storage::service::resolve_id;
+use hotspare_volume_steps::ownership::ACLS;
+use hotspare_volume_steps::scope::LocalScope;
+use hotspare_volume_steps::service::resolve_id;
 use rustix::io::Errno;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Error, Write};

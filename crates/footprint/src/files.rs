@@ -1,10 +1,10 @@
 //! Reads the properties by which configuration files are compared.
 
 use super::places;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Content, Entries, Entry, FootprintAction, Roots};
-use hotspare_storage::ownership::ACLS;
-use hotspare_storage::scope::LocalScope;
+use hotspare_volume_steps::ownership::ACLS;
+use hotspare_volume_steps::scope::LocalScope;
 use nix::unistd::{Group, User};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -9,9 +9,9 @@ use hotspare_checks::properties::{Bind, LoadedUnits, binds};
 use hotspare_config::Group;
 use hotspare_node::{node, slice};
 use hotspare_protocol::footprint::{Accepted, Footprint, Roots};
-use hotspare_storage::scope::LocalScope;
-use hotspare_storage::service::{DEPTH_MAX, declared_files, is_named_after};
 use hotspare_units::membership;
+use hotspare_volume_steps::scope::LocalScope;
+use hotspare_volume_steps::service::{DEPTH_MAX, declared_files, is_named_after};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -178,7 +178,7 @@ impl Learned {
             });
 
             if let Some((_, me)) =
-                node::config_and_name().filter(|_| hotspare_local::health::runs_here(&group.name))
+                node::config_and_name().filter(|_| hotspare_ipc::health::runs_here(&group.name))
             {
                 data.extend(
                     named_after_host(group, &me, &open, &accepted).map(|path| (path.clone(), path)),

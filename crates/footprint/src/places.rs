@@ -1,7 +1,7 @@
 //! Decides from its path whether a file is configuration, lasting data or neither.
 
-use hotspare_host::known_services::{CONTAINER_STORAGE, MAILDIR_DESTINATIONS, VOLATILE_STATE};
 use hotspare_node::file::BACKUP_EXTENSIONS;
+use hotspare_os::known_services::{CONTAINER_STORAGE, MAILDIR_DESTINATIONS, VOLATILE_STATE};
 use std::path::{Path, PathBuf};
 
 pub const CONFIGURATION: [&str; 2] = ["/etc", "/usr/local/etc"];

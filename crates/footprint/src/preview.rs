@@ -6,12 +6,12 @@ use super::learned::{search_data, written_directories};
 use super::{activity, places};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
-use hotspare_host::{prelude::*, process};
 use hotspare_node::{slice, units};
+use hotspare_os::{prelude::*, process};
 use hotspare_protocol::footprint::Preview;
-use hotspare_storage::scope::LocalScope;
-use hotspare_storage::service::declared_files;
 use hotspare_units::membership;
+use hotspare_volume_steps::scope::LocalScope;
+use hotspare_volume_steps::service::declared_files;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -173,7 +173,7 @@ fn cron_files() -> impl Iterator<Item = PathBuf> {
         .into_iter()
         .chain(["/var/spool/cron", "/var/spool/cron/crontabs"].map(String::from));
     directories
-        .flat_map(hotspare_host::files::list)
+        .flat_map(hotspare_os::files::list)
         .chain(["/etc/crontab".into()])
         .filter(|path| path.is_file())
 }

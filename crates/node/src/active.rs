@@ -3,10 +3,10 @@
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::{active_config, permissions};
-use hotspare_host::paths::GATES;
-use hotspare_local::NodeStatus;
-use hotspare_local::status::links::{self, LinkStatus};
-use hotspare_local::status::voter::ClusterStatus;
+use hotspare_ipc::NodeStatus;
+use hotspare_ipc::status::links::{self, LinkStatus};
+use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_os::paths::GATES;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ pub fn describe_differences(
 
 /// Returns the digest of the configuration that hotspare-leased runs with.
 pub fn digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_host::paths::RUNTIME).join("digest")).ok()
+    std::fs::read_to_string(Path::new(hotspare_os::paths::RUNTIME).join("digest")).ok()
 }
 
 /// Loads the configuration file, or explains why it is ignored.
@@ -130,7 +130,7 @@ pub fn load_file() -> Result<Config, String> {
 pub(crate) fn missing_options(config: &Config) -> Option<String> {
     let file = std::fs::canonicalize("/etc/static/hotspare/cluster.kdl").ok()?;
     let is_hidden =
-        hotspare_host::mounts::read().is_ok_and(|all| all.iter().any(|it| it.target == file));
+        hotspare_os::mounts::read().is_ok_and(|all| all.iter().any(|it| it.target == file));
     let system = hotspare_config::load(&file).ok().filter(|_| !is_hidden);
     generated::missing_options(
         config,

@@ -1,10 +1,10 @@
 //! Requests to this node's daemons, with timeouts and progress messages.
 
-use hotspare_host::paths::ARBITER;
-use hotspare_host::prelude::*;
-use hotspare_local::status::volume::{self, VolumeStatus};
-use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, NodeStatus};
+use hotspare_ipc::status::volume::{self, VolumeStatus};
+use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, NodeStatus};
+use hotspare_os::paths::ARBITER;
+use hotspare_os::prelude::*;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply> {
 }
 
 /// Returns a group as hotspare-leased sees it.
-pub fn group_status(name: &str) -> Option<hotspare_local::GroupStatus> {
+pub fn group_status(name: &str) -> Option<hotspare_ipc::GroupStatus> {
     status(call)?
         .groups
         .into_iter()

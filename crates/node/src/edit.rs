@@ -3,7 +3,7 @@
 use crate::file::{override_read_only, replace};
 use hotspare_config::{Config, Link, PATH, limits, quoted};
 use hotspare_daemon::{active_config, say};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ pub fn load() -> Result<Config> {
 
 pub fn require_root() -> Result {
     ensure!(
-        hotspare_host::is_root(),
+        hotspare_os::is_root(),
         NoPerm,
         "only root can run this command"
     );

@@ -2,8 +2,8 @@
 
 use super::manual;
 use hotspare_config::PATH;
-use hotspare_host::atomic_file;
-use hotspare_host::prelude::*;
+use hotspare_os::atomic_file;
+use hotspare_os::prelude::*;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use std::fs::Permissions;
@@ -64,7 +64,7 @@ pub fn ensure_writable(path: &Path) -> Result {
 pub fn override_read_only(path: &Path, text: &str) -> io::Result<PathBuf> {
     let real = std::fs::canonicalize(path)?;
     // Each override has its own file, because the kernel cannot mount over a bind mount of a deleted file.
-    let copy = hotspare_host::paths::scratch("override", "kdl");
+    let copy = hotspare_os::paths::scratch("override", "kdl");
     let original = std::fs::metadata(&real)?;
     atomic_file::write_as(&copy, text.as_bytes(), |file| {
         fchown(file, Some(original.uid()), Some(original.gid()))?;

@@ -3,10 +3,10 @@
 use hotspare_bus::Unit;
 use hotspare_config::Config;
 use hotspare_daemon::escape_controls;
-use hotspare_host::paths::NOTIFY_HOOK;
-use hotspare_host::paths::NOTIFY_RUNTIME;
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, is_root, systemctl};
+use hotspare_os::paths::NOTIFY_HOOK;
+use hotspare_os::paths::NOTIFY_RUNTIME;
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, is_root, systemctl};
 use nix::unistd::User;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

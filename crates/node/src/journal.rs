@@ -1,7 +1,7 @@
 //! journalctl matches that select hotspare's records and exclude records forged by local users.
 
 use hotspare_daemon::message_id;
-use hotspare_host::Run;
+use hotspare_os::Run;
 use nix::unistd::User;
 use std::collections::BTreeSet;
 

@@ -2,9 +2,9 @@
 
 use hotspare_config::Config;
 use hotspare_daemon::identity;
-use hotspare_host::atomic_file;
-use hotspare_host::paths::SPARE_KEY;
-use hotspare_host::prelude::*;
+use hotspare_os::atomic_file;
+use hotspare_os::paths::SPARE_KEY;
+use hotspare_os::prelude::*;
 use hotspare_wire::Key;
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub fn select(config: &Config) -> std::io::Result<()> {
             AT_FDCWD,
             SPARE_KEY,
             AT_FDCWD,
-            hotspare_host::paths::KEY,
+            hotspare_os::paths::KEY,
             RenameFlags::RENAME_EXCHANGE,
         )?;
     }

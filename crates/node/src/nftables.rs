@@ -4,8 +4,8 @@
 
 use crate::file;
 use hotspare_bus::Unit;
-use hotspare_host::prelude::*;
-use hotspare_host::{files, paths, systemctl};
+use hotspare_os::prelude::*;
+use hotspare_os::{files, paths, systemctl};
 use std::path::{Path, PathBuf};
 
 /// The comment that identifies hotspare's firewall rules.

@@ -2,8 +2,8 @@
 
 use hotspare_config::{Config, Group, Node, PATH};
 use hotspare_daemon::{active_config, identity};
-use hotspare_host::prelude::*;
-use hotspare_local::gate_files;
+use hotspare_ipc::gate_files;
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// Returns the active configuration and this node's name in it.

@@ -2,8 +2,8 @@
 
 use super::active;
 use hotspare_daemon::active_config;
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, paths};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, paths};
 use hotspare_protocol::revisions::REVISIONS_MAX;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;

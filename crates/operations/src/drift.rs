@@ -7,15 +7,15 @@ use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::{print, shell_quote};
 use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
 use hotspare_footprint::{UNIT, independent_mounts, is_replicated, monitor, places};
-use hotspare_host::prelude::*;
 use hotspare_node::{node, units};
+use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{
     Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots,
 };
 use hotspare_remote::{Node, login};
-use hotspare_storage::service::DEPTH_MAX;
 use hotspare_ui::args::Drift;
 use hotspare_ui::diff::difference;
+use hotspare_volume_steps::service::DEPTH_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -1,11 +1,11 @@
 //! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
 
 use hotspare_cluster::switchover::wait_for_start;
-use hotspare_host::paths::OUT_FILE;
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files};
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus, Role};
+use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, Role};
 use hotspare_node::control::{call, into_result};
+use hotspare_os::paths::OUT_FILE;
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files};
 use hotspare_status::assessment::assess;
 use hotspare_status::shutdown::shutdown_warning;
 use hotspare_status::snapshot::Snapshot;

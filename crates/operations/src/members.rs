@@ -12,10 +12,10 @@ use hotspare_cluster::{readmission, unfinished};
 use hotspare_config::{Config, Group, Link, PATH, quoted};
 use hotspare_daemon::admission::local_data;
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::{
     insert_node_line, load, remove_node_lines, set_keys, set_links, set_node_property,
 };
+use hotspare_os::prelude::*;
 use hotspare_protocol::interface_for;
 use hotspare_protocol::recipient::wrong_machine;
 use hotspare_remote::{Facts, Node, NodeRequest, call, identify, witness_facts};
@@ -35,7 +35,7 @@ fn subject(name: &str) -> String {
 }
 
 fn is_unfinished(name: &str) -> bool {
-    hotspare_local::unfinished::path(&subject(name)).exists()
+    hotspare_ipc::unfinished::path(&subject(name)).exists()
 }
 
 /// Locks the nodes for a change of the member `name`.

@@ -1,10 +1,10 @@
 //! `hotspare pause` and `hotspare resume`.
 
 use hotspare_config::Config;
-use hotspare_host::prelude::*;
-use hotspare_host::wait;
-use hotspare_local::{ControlRequest, GroupStatus, NodeStatus};
+use hotspare_ipc::{ControlRequest, GroupStatus, NodeStatus};
 use hotspare_node::control::{self, call, into_result};
+use hotspare_os::prelude::*;
+use hotspare_os::wait;
 use hotspare_status::snapshot::Snapshot;
 use std::time::Duration;
 
@@ -163,7 +163,7 @@ fn delay(group: &GroupStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::CandidateSummary;
+    use hotspare_ipc::CandidateSummary;
 
     #[test]
     fn a_pin_needs_a_voting_primary_and_every_candidate() {

@@ -4,13 +4,13 @@ use hotspare_cluster::procedure::{Cluster, SshCluster, group_status, service_fai
 use hotspare_config::{Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_footprint::{can_rehearse_on, followers, is_replicated};
-use hotspare_host::prelude::*;
-use hotspare_local::Role;
+use hotspare_ipc::Role;
 use hotspare_node::node;
+use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Activity, Footprint, FootprintAction};
 use hotspare_remote::{Node, NodeRequest, login};
-use hotspare_storage::service::is_named_after;
 use hotspare_ui::args::Rehearse;
+use hotspare_volume_steps::service::is_named_after;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::parse_document;
 use hotspare_config::{Config, PATH};
-use hotspare_host::prelude::*;
-use hotspare_host::wait;
-use hotspare_local::{NodeStatus, Role};
+use hotspare_ipc::{NodeStatus, Role};
 use hotspare_node::edit::{load, set_keys};
+use hotspare_os::prelude::*;
+use hotspare_os::wait;
 use hotspare_remote::{Node, NodeRequest};
 use hotspare_ui::prompt::{confirm, explain_undo};
 use std::collections::BTreeMap;
@@ -158,7 +158,7 @@ fn redundancy_problem(name: &str, status: Option<NodeStatus>) -> Option<String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::ControlReply;
+    use hotspare_ipc::ControlReply;
     use hotspare_remote::NodeReply;
 
     fn problem(reply: NodeReply) -> Option<String> {

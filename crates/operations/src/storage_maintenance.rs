@@ -5,12 +5,12 @@
 
 use hotspare_bus::Unit;
 use hotspare_config::Group;
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, systemctl};
-use hotspare_local::unfinished::repair_path;
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus, gate_files};
+use hotspare_ipc::unfinished::repair_path;
+use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
 use hotspare_node::node;
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, systemctl};
 use hotspare_ui::args::Confirmation;
 use std::path::{Path, PathBuf};
 
@@ -39,7 +39,7 @@ pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit> {
 
 pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<Exit> {
     ensure!(
-        hotspare_host::is_root(),
+        hotspare_os::is_root(),
         NoPerm,
         "changing maintenance mode requires root"
     );
@@ -236,7 +236,7 @@ fn control_units(verb: &str, units: &[String]) -> Result {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::{GroupStatus, PinSummary};
+    use hotspare_ipc::{GroupStatus, PinSummary};
 
     #[test]
     fn a_pin_on_any_group_keeps_the_pause() {

@@ -10,9 +10,9 @@ use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_add;
 use hotspare_config::PATH;
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
 use hotspare_node::active;
 use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
 use hotspare_ui::args::VolumeCommand;
 use hotspare_ui::prompt::is_interactive;
 use std::path::Path;
@@ -22,7 +22,7 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     let config =
         hotspare_daemon::active_config::find(Path::new(PATH), hotspare_config::load)?.config;
     if let VolumeCommand::Backup { volume, to } = &command {
-        return hotspare_storage::backup::run(volume, to);
+        return hotspare_volume_steps::backup::run(volume, to);
     }
 
     let me = identity::this_node(&config, None)

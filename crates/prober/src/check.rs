@@ -2,7 +2,7 @@
 
 use crate::ping;
 use clap::Subcommand;
-use hotspare_host::child::{is_still_blocked, spawn_within, wait_or_abandon};
+use hotspare_os::child::{is_still_blocked, spawn_within, wait_or_abandon};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

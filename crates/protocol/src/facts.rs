@@ -2,8 +2,8 @@
 
 use hotspare_core::joining::JoinStage;
 use hotspare_daemon::{clock, clusters, identity};
-use hotspare_host::prelude::*;
-use hotspare_local::status::voter::{ClusterStatus, VotingState};
+use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
+use hotspare_os::prelude::*;
 use ipnetwork::IpNetwork;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::SockaddrStorage;

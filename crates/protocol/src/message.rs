@@ -6,7 +6,7 @@ use super::recipient::Recipient;
 use super::revisions::ConfigState;
 use super::session::{HostAction, SessionAction};
 use super::volume::{DiskIdentity, VolumeAction};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -192,7 +192,7 @@ pub enum NodeReply {
         text: String,
     },
     Moves {
-        moves: Vec<hotspare_local::moves::FailoverRecord>,
+        moves: Vec<hotspare_ipc::moves::FailoverRecord>,
     },
     #[serde(rename = "wrong")]
     Problems {

@@ -4,7 +4,7 @@ use crate::NodeRequest;
 use hotspare_config::Config;
 use hotspare_daemon::clusters::ClusterSelector;
 use hotspare_daemon::identity::{self, format_public_key};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

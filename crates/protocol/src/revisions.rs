@@ -2,8 +2,8 @@
 //! candidate notices that it has missed a change even while the other candidate is down.
 
 use hotspare_daemon::active_config;
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, paths};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, paths};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

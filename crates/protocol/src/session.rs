@@ -1,8 +1,8 @@
 //! The requests with which a command runs its steps on a node, and what the node does if the command disappears.
 
 use crate::NodeRequest;
-use hotspare_host::prelude::*;
-use hotspare_local::data_change::STANDBY_DELAY;
+use hotspare_ipc::data_change::STANDBY_DELAY;
+use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

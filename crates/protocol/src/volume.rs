@@ -1,7 +1,7 @@
 //! The steps of cluster-wide volume commands, and their results.
 
-use hotspare_local::status::volume::VolumeStatus;
-use hotspare_local::{GroupStatus, Role};
+use hotspare_ipc::status::volume::VolumeStatus;
+use hotspare_ipc::{GroupStatus, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,7 +3,7 @@
 use crate::{FAILURES_MAX, Monitor, Network, Role, Target};
 use hotspare_config::Config;
 use hotspare_core::NodeId;
-use hotspare_local::reachability::{AddressReachability, Reachability};
+use hotspare_ipc::reachability::{AddressReachability, Reachability};
 use std::time::Duration;
 
 /// Rounds for which the evidence of isolation must persist. The primary waits longer, so that a standby with the same

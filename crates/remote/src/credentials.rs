@@ -1,6 +1,6 @@
 //! The operator's credentials: the ssh identity of a user who ran sudo, and the password for sudo on a node.
 
-use hotspare_host::files;
+use hotspare_os::files;
 use nix::unistd::{User, geteuid, getppid};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;

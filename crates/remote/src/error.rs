@@ -1,6 +1,6 @@
 //! The error type of requests to nodes.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 /// The reason why a request to a node failed.
 #[derive(Debug)]

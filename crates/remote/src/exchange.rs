@@ -1,7 +1,7 @@
 //! The transport of one request: a process whose input and output never block without a limit.
 
 use super::error::RemoteError;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::transport::{GREETING, KEEPALIVE, KEEPALIVE_INTERVAL};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, poll};

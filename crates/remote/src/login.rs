@@ -4,7 +4,7 @@ use super::credentials::{Invoker, ask_password};
 use super::error::RemoteError;
 use super::exchange::{Exchange, Timeouts, has_greeting};
 use super::registry::{register_own_cluster, registry};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::transport::{GREETING, TIMEOUT};
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -200,7 +200,7 @@ impl Login {
             );
             command = self.ssh();
             command.args(["-T", "--", destination, &format!("sh -c '{script}'")]);
-        } else if hotspare_host::is_root() {
+        } else if hotspare_os::is_root() {
             command = cmd!(program, "node");
         } else {
             command = Command::new("sudo");

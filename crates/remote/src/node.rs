@@ -1,10 +1,10 @@
 //! Typed requests to one node.
 
 use crate::{Facts, NodeReply, NodeRequest, RemoteError};
-use hotspare_host::prelude::*;
-use hotspare_local::moves::FailoverRecord;
-use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{ControlReply, NodeStatus};
+use hotspare_ipc::moves::FailoverRecord;
+use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_ipc::{ControlReply, NodeStatus};
+use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::FootprintAction;
 use hotspare_protocol::revisions::ConfigState;
 use serde::de::DeserializeOwned;

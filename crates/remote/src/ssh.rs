@@ -6,7 +6,7 @@ use super::login::{self, Login};
 use super::node::{Node, from_json};
 use super::registry;
 use hotspare_config::{Config, PATH, PORT_DEFAULT};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::recipient::{Recipient, wrong_machine};
 use hotspare_protocol::transport::READY;
 use hotspare_protocol::{Envelope, Facts, NodeReply, NodeRequest};

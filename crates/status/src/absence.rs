@@ -4,8 +4,8 @@ use super::assessment::{START_ARBITER, START_DAEMONS, missing_arbiter, missing_l
 use super::snapshot::Snapshot;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::datagrams::Port;
-use hotspare_host::prelude::*;
-use hotspare_host::process::output;
+use hotspare_os::prelude::*;
+use hotspare_os::process::output;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;

@@ -16,8 +16,8 @@ use hotspare_config::PATH;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::takeover::{Loss, Outlook};
-use hotspare_host::prelude::*;
-use hotspare_local::{ControlError, health};
+use hotspare_ipc::{ControlError, health};
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 
 pub(crate) const START_DAEMONS: &str = "systemctl enable --now hotspare.target";

@@ -10,9 +10,9 @@ use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, describe};
 use hotspare_core::takeover::{
     CandidateFacts, ClusterFacts, Evidence, GroupFacts, Readiness, VoteEvidence,
 };
-use hotspare_local::reachability::Reachability;
-use hotspare_local::status::voter::{ReportedCandidate, Takeover, UnitFailure, VoterGroup};
-use hotspare_local::{CandidateSummary, GroupStatus, ResyncSummary, Role};
+use hotspare_ipc::reachability::Reachability;
+use hotspare_ipc::status::voter::{ReportedCandidate, Takeover, UnitFailure, VoterGroup};
+use hotspare_ipc::{CandidateSummary, GroupStatus, ResyncSummary, Role};
 use hotspare_ui::format::span;
 use std::collections::BTreeMap;
 

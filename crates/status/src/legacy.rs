@@ -3,8 +3,8 @@
 
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
-use hotspare_local::health::NOT_WELL;
-use hotspare_local::{FULL, OUT};
+use hotspare_ipc::health::NOT_WELL;
+use hotspare_ipc::{FULL, OUT};
 use hotspare_wire::CandidateCondition;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::group::GroupState;
 use crate::snapshot::Snapshot;
 use crate::verdict::Verdict;
 use hotspare_daemon::{escape_controls, print};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::CandidateCondition;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::time::Duration;
@@ -260,8 +260,8 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict) -> String {
 mod tests {
     use super::*;
     use crate::tests::{healthy, link, report};
-    use hotspare_local::health::{Finding, Grade};
-    use hotspare_local::status::voter::Takeover;
+    use hotspare_ipc::health::{Finding, Grade};
+    use hotspare_ipc::status::voter::Takeover;
 
     #[test]
     fn exports_one_sample_per_group_and_node() {

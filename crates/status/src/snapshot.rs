@@ -9,13 +9,13 @@ use hotspare_core::eligibility::Reason;
 use hotspare_core::heartbeat::Health;
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::permissions;
-use hotspare_host::{paths, prelude::*, process, wait};
-use hotspare_local::replica::PeerProgress;
-use hotspare_local::status::links::{self, LinkStatus};
-use hotspare_local::status::volume::{self, VolumeStatus};
-use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
+use hotspare_ipc::replica::PeerProgress;
+use hotspare_ipc::status::links::{self, LinkStatus};
+use hotspare_ipc::status::volume::{self, VolumeStatus};
+use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_ipc::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
 use hotspare_node::{active, control, file, node};
+use hotspare_os::{paths, prelude::*, process, wait};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -170,7 +170,7 @@ impl Snapshot {
         details.volumes = volumes
             .filter_map(|volume| volume::query(&volume.name, DETAIL_TIMEOUT).ok())
             .collect();
-        details.unfinished = hotspare_local::unfinished::describe_all();
+        details.unfinished = hotspare_ipc::unfinished::describe_all();
 
         details.local_versions = snapshot.local_versions();
         details.health = health::read(Path::new(paths::FINDINGS_FILE)).ok();

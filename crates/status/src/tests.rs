@@ -16,13 +16,13 @@ use hotspare_checks::Report;
 use hotspare_config::{Config, QuorumOverride};
 use hotspare_core::eligibility::{CandidateCondition as Condition, Cause, Reason};
 use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
-use hotspare_local::reachability::{AddressReachability, Reachability};
-use hotspare_local::status::links::LinkStatus;
-use hotspare_local::status::volume::{VolumeStatus, WriteStall};
-use hotspare_local::status::voter::{
+use hotspare_ipc::reachability::{AddressReachability, Reachability};
+use hotspare_ipc::status::links::LinkStatus;
+use hotspare_ipc::status::volume::{VolumeStatus, WriteStall};
+use hotspare_ipc::status::voter::{
     ClusterStatus, ReportedCandidate, Takeover, UnitFailure, VoterGroup, VoterRecord, VotingState,
 };
-use hotspare_local::{
+use hotspare_ipc::{
     CandidateSummary, ControlError, GroupStatus, NodeStatus, ResyncSummary, VoterSummary,
 };
 use hotspare_ui::args::WhatIf;

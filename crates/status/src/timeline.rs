@@ -5,9 +5,9 @@ pub mod page;
 use crate::legacy;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::message_id as id;
-use hotspare_host::{paths, prelude::*, process};
-use hotspare_local::moves::{self, FailoverRecord};
+use hotspare_ipc::moves::{self, FailoverRecord};
 use hotspare_node::journal;
+use hotspare_os::{paths, prelude::*, process};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

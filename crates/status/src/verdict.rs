@@ -3,7 +3,7 @@
 use super::group::GroupState;
 use crate::explanation::Explanation;
 use hotspare_core::eligibility::Cause;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use serde::Serialize;
 
 /// The severity of a finding. The discriminant is the value of the metric.

@@ -2,7 +2,7 @@
 
 use crate::args::Confirmation;
 use hotspare_daemon::{escape_controls, print};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;

@@ -6,7 +6,7 @@ use crate::names::UnitNames;
 use crate::text::word;
 use crate::unit_files::UnitFiles;
 use hotspare_config::{Address, Route};
-use hotspare_host::paths::SERVED;
+use hotspare_os::paths::SERVED;
 
 /// The maximum number of `vip-claim` processes per group. Each adds about 10 ms to a failover.
 const CLAIMERS_MAX: usize = 8;

@@ -2,7 +2,7 @@
 
 use crate::names::UnitNames;
 use crate::text::word;
-use hotspare_host::paths::GATES;
+use hotspare_os::paths::GATES;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 

@@ -2,7 +2,7 @@
 
 use crate::builder::{Files, UnitFile};
 use hotspare_config::{Config, Group};
-use hotspare_host::{paths, unit_block};
+use hotspare_os::{paths, unit_block};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -22,7 +22,7 @@ pub fn restricted(directory: &Path, config: &Config, me: &str) -> BTreeSet<Strin
     if foreign_groups(config, me).is_empty() {
         return BTreeSet::new();
     }
-    hotspare_host::files::names(directory).collect()
+    hotspare_os::files::names(directory).collect()
 }
 
 /// Renders the drop-in of each restricted unit.

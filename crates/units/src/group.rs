@@ -10,7 +10,7 @@ use crate::text::{value, word};
 use crate::unit_files::{UnitFiles, UnitName};
 use crate::{addresses, cleanup, hostname, mounts, probes, replica, roles, storage, timers};
 use hotspare_config::Group;
-use hotspare_host::paths::ORDERS;
+use hotspare_os::paths::ORDERS;
 use std::path::Path;
 
 /// The configuration file from which a group's units are generated.

@@ -8,7 +8,7 @@ use crate::builder::{BINDIR, Files, drop_in, new_unit};
 use crate::membership::Members;
 use crate::names::UnitNames;
 use crate::unit_files::{UnitFiles, boolean};
-use hotspare_host::paths::HOSTNAMES;
+use hotspare_os::paths::HOSTNAMES;
 
 const COMMANDS: [&str; 7] = [
     "ExecCondition",

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The [`MembersByGroup`] that only the loaded units reveal, as JSON. The file persists, so that they are gated at boot.
-pub use hotspare_host::paths::MEMBERS as DISCOVERED_FILE;
+pub use hotspare_os::paths::MEMBERS as DISCOVERED_FILE;
 /// Bounds each traversal, because templates can instantiate each other without end.
 const UNITS_MAX: usize = 4096;
 /// What a quorum disk can reserve for one group.
@@ -193,7 +193,7 @@ pub fn expected(graph: &impl UnitGraph, listed: &[String]) -> Vec<String> {
 /// Reads [`DISCOVERED_FILE`]. A missing or damaged file is empty, and `hotspare reconcile` writes it again.
 #[must_use]
 pub fn read_discovered() -> MembersByGroup {
-    hotspare_host::files::read_json(DISCOVERED_FILE).unwrap_or_default()
+    hotspare_os::files::read_json(DISCOVERED_FILE).unwrap_or_default()
 }
 
 /// Returns the implicit members that the generator gates: those in the unit files, and the discovered ones.

@@ -4,7 +4,7 @@ use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
 use crate::text::value;
 use hotspare_config::{Group, Mount};
-use hotspare_host::paths::GATES;
+use hotspare_os::paths::GATES;
 use std::path::Path;
 
 /// Prefixed to a device path, this hides the device from systemd, while mount(8) resolves it to the plain path.

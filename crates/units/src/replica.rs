@@ -4,7 +4,7 @@ use crate::builder::{BINDIR, Files, UnitFile, drop_in, new_unit};
 use crate::names::UnitNames;
 use crate::text::word;
 use hotspare_config::{Group, Replica};
-use hotspare_host::known_services::QUIESCING_ADAPTERS;
+use hotspare_os::known_services::QUIESCING_ADAPTERS;
 
 /// The adapter's runtime directory, which holds credentials and is shared by its units.
 const RUNTIME: &str = "hotspare-database";

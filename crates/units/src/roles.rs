@@ -2,7 +2,7 @@
 
 use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
-use hotspare_host::paths::ORDERS;
+use hotspare_os::paths::ORDERS;
 
 /// Renders these units. The primary role wants those in `start_order`.
 pub fn render(group: &UnitNames, start_order: &str) -> Files {

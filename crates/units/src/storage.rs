@@ -5,7 +5,7 @@ use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
 use crate::text::{value, word};
 use hotspare_config::{Frontend, Mount, Volume};
-use hotspare_host::paths::{DISKS, REPLICAS_DIR};
+use hotspare_os::paths::{DISKS, REPLICAS_DIR};
 
 /// Adds the units of all of the group's storage to `files`.
 pub fn render(group: &UnitNames, files: &mut Files) {

@@ -7,7 +7,7 @@ use super::{
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
 use hotspare_core::startup::VoterState;
 use hotspare_core::{Ballot, NodeId, Timestamp};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::time::Duration;
 

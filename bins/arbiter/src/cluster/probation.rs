@@ -6,7 +6,7 @@ use hotspare_core::joining::{JoinStage, QUERY_INTERVAL, STILL_WAITING};
 use hotspare_core::message::VoterMessage;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::{Frame, FrameBody};
 use std::time::Duration;
 

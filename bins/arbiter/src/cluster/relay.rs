@@ -7,7 +7,7 @@ use super::{ClusterVoter, Outbox, Outgoing};
 use hotspare_core::message::VoterMessage;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::disk_socket::{self, DiskDatagram};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_wire::{Frame, FrameBody};
 use std::path::PathBuf;
 

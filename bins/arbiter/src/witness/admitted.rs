@@ -3,10 +3,10 @@
 use hotspare_config::Config;
 use hotspare_daemon::active_config::last_good_paths;
 use hotspare_daemon::admission::{self, Facts, Origin};
-use hotspare_host::files;
-use hotspare_host::prelude::*;
-use hotspare_local::ControlError;
-use hotspare_local::status::voter;
+use hotspare_ipc::ControlError;
+use hotspare_ipc::status::voter;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -6,9 +6,9 @@ use hotspare_daemon::active_config::digest_of;
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::clusters;
 use hotspare_daemon::{identity, say};
-use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, paths};
-use hotspare_local::status::voter::{self, ClusterStatus};
+use hotspare_ipc::status::voter::{self, ClusterStatus};
+use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, files, paths};
 use hotspare_protocol::recipient::{Machine, Recipient};
 use hotspare_protocol::revisions::{self, ConfigState};
 use hotspare_protocol::session::HostAction;
@@ -284,8 +284,8 @@ fn facts(file: &Path) -> Result<NodeReply> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::OTHER_VOTERS;
-    use hotspare_local::status::voter::{VoterGroup, VoterRecord, VotingState};
+    use hotspare_ipc::OTHER_VOTERS;
+    use hotspare_ipc::status::voter::{VoterGroup, VoterRecord, VotingState};
 
     #[test]
     fn a_reinstalled_witness_can_be_locked_and_removed() {

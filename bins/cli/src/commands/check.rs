@@ -3,8 +3,8 @@
 use hotspare_checks::components;
 use hotspare_config::PATH;
 use hotspare_daemon::{active_config, permissions};
-use hotspare_host::prelude::*;
 use hotspare_node::active;
+use hotspare_os::prelude::*;
 use hotspare_ui::format;
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;

@@ -1,8 +1,8 @@
 //! `hotspare events`: run journalctl with a filter for hotspare's own records.
 
 use hotspare_daemon::try_print;
-use hotspare_host::prelude::*;
 use hotspare_node::journal::{matches, units};
+use hotspare_os::prelude::*;
 use nix::unistd::User;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};

@@ -3,7 +3,7 @@
 use hotspare_checks::components::exec_monitor;
 use hotspare_checks::health::{read_findings, render};
 use hotspare_daemon::{Exit, Failure, print};
-use hotspare_local::health::Grade;
+use hotspare_ipc::health::Grade;
 use std::io::IsTerminal;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! `hotspare install`: install the units, users, rules and man pages that `cargo install` cannot. They are embedded in
 //! this binary, together with the scripts that `make install` and the packages use.
 
-use hotspare_host::prelude::*;
-use hotspare_host::process;
+use hotspare_os::prelude::*;
+use hotspare_os::process;
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};

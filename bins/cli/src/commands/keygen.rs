@@ -1,8 +1,8 @@
 //! `hotspare keygen`: generate this node's key pair.
 
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
 use hotspare_node::key::write;
+use hotspare_os::prelude::*;
 use hotspare_wire::Key;
 use std::io::{ErrorKind, Write};
 use std::path::Path;

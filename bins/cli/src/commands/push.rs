@@ -4,9 +4,9 @@ use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::refuse;
 use hotspare_cluster::reversal::{self, Route};
 use hotspare_config::PATH;
-use hotspare_host::paths::CONFIG_REPLACED;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_os::paths::CONFIG_REPLACED;
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 pub fn push(options: RolloutOptions) -> Result<Exit> {

@@ -1,6 +1,6 @@
 //! Forwards the single-node `hotspare volume` commands to the programs that implement them.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 

@@ -1,6 +1,6 @@
 //! `hotspare what-if`: predict the effect of a failure.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_status::assessment::{assess, unknown_config};
 use hotspare_status::forecast::predict;
 use hotspare_status::snapshot::Snapshot;

@@ -3,7 +3,7 @@
 use crate::adapter::Stamp;
 use crate::error;
 use crate::session::Session;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use crate::adapter::LOCAL_TIMEOUT;
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::ensure_space;
 use crate::{error, process};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpListener};
 use std::path::Path;

@@ -8,7 +8,7 @@ use super::gtid::Position;
 use super::instance::password;
 use super::{Mariadb, Origin, applied, saved};
 use crate::cluster::{Cluster, Peer};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 

@@ -4,8 +4,8 @@ use super::instance::{BINARY_LOG, Instance, filter_problem};
 use super::{FILTERED, Mariadb, ORIGIN, options, variables};
 use crate::data_directory::ensure_space;
 use crate::unit::Unit;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::Inspection;
+use hotspare_ipc::replica::Inspection;
+use hotspare_os::prelude::*;
 use std::os::unix::fs::MetadataExt;
 
 const VERSION_MIN: [u32; 3] = [10, 11, 9];

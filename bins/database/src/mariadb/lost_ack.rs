@@ -10,7 +10,7 @@ use super::instance::password;
 use super::{Mariadb, applied, stamps};
 use crate::cluster::Peer;
 use crate::error;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 

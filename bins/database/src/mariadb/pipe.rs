@@ -1,8 +1,8 @@
 //! Runs MariaDB's programs with their input or output piped.
 
 use crate::session::text_lines;
-use hotspare_host::prelude::*;
-use hotspare_host::process::{name, one_line};
+use hotspare_os::prelude::*;
+use hotspare_os::process::{name, one_line};
 use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 

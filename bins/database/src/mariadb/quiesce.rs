@@ -6,7 +6,7 @@
 use super::instance::Instance;
 use crate::cluster;
 use crate::unit::Unit;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -3,7 +3,7 @@
 use super::client::{Client, Values};
 use super::instance::{BINARY_LOG, Instance};
 use crate::adapter::LOCAL_TIMEOUT;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

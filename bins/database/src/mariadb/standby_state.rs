@@ -7,7 +7,7 @@ use super::options::{self, SELECT_MISCONFIGURED};
 use crate::adapter::Connection;
 use crate::cluster::{Cluster, Peer};
 use crate::watcher::Watcher;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 pub fn watch(instance: &Instance, cluster: &Cluster, peer: &Peer) -> Result<Watcher<Values>> {
     let credentials = instance.credentials(cluster, peer)?;

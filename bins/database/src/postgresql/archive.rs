@@ -8,8 +8,8 @@ use super::{Postgresql, archiver, fields, literal, padding};
 use crate::adapter::finding;
 use crate::cluster::{Cluster, Peer};
 use hotspare_core::eligibility::Reason;
-use hotspare_host::files;
-use hotspare_host::prelude::*;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,8 @@
 
 use super::instance::Instance;
 use crate::error;
-use hotspare_host::prelude::*;
-use hotspare_host::process::{one_line, text};
+use hotspare_os::prelude::*;
+use hotspare_os::process::{one_line, text};
 use std::path::Path;
 
 /// Returns the supplementary groups in a process's `status` file.

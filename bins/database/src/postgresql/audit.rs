@@ -4,7 +4,7 @@ use super::{Postgresql, archive, array, consumers, inspect};
 use crate::adapter::{LOGIN_TIMEOUT, Role, finding, last_resort, notice};
 use crate::cluster::Cluster;
 use hotspare_core::eligibility::Reason;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 

@@ -7,7 +7,7 @@ use super::{Postgresql, fields, number};
 use crate::adapter::{Role, finding, last_resort, notice};
 use crate::cluster::{Cluster, Peer};
 use hotspare_core::eligibility::Reason;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 const FILE: &str = "hotspare.slots";
 /// The columns `failover`, `synced` and `invalidation_reason` exist since PostgreSQL 17.

@@ -5,8 +5,8 @@ use super::{ORIGIN, Postgresql, consumers, fields, local_archive, number, parame
 use crate::adapter::Settings;
 use crate::cluster::{Cluster, Peer};
 use crate::settings::hidden;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::Inspection;
+use hotspare_ipc::replica::Inspection;
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 pub const WAL_DIRECTORY: &str = "the WAL directory";

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, Peer, runtime_file};
 use crate::data_directory::DataDirectory;
 use crate::process::{self, Owner};
 use crate::unit::Unit;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;

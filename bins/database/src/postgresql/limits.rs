@@ -5,7 +5,7 @@
 
 use super::instance::Instance;
 use crate::process;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 
 /// The parameters, and their names in the output of pg_controldata.

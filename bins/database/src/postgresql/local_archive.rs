@@ -2,7 +2,7 @@
 
 use super::instance::Instance;
 use super::{archiver, pgbackrest};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// The programs that write only to the paths in their arguments. Any other one may send the file to another machine.

@@ -6,7 +6,7 @@
 use super::conf;
 use super::instance::{AUTO_CONF, Instance, PRIVATE};
 use super::limits::LIMITS;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::time::Duration;
 
 pub const NAMES: &str = "synchronous_standby_names";

@@ -8,8 +8,8 @@ use super::limits::LIMITS;
 use super::{START_SETTINGS, conf, overrides};
 use crate::process;
 use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
-use hotspare_host::prelude::*;
-use hotspare_local::replica::Inspection;
+use hotspare_ipc::replica::Inspection;
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 
 const VERSION_MIN: u32 = 15;

@@ -3,7 +3,7 @@
 
 use super::archiver;
 use super::instance::Instance;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// Returns the command that describes `option`, if `template` is a single call of `pgbackrest archive-push`.

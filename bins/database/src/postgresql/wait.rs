@@ -8,8 +8,8 @@ use crate::adapter::Wait;
 use crate::error;
 use hotspare_core::NodeId;
 use hotspare_daemon::notify;
-use hotspare_host::prelude::*;
-use hotspare_host::wait;
+use hotspare_os::prelude::*;
+use hotspare_os::wait;
 use std::process::Stdio;
 use std::time::Duration;
 

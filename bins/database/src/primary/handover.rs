@@ -3,8 +3,8 @@
 use crate::adapter::{Connection, Replication};
 use crate::cluster::Cluster;
 use crate::{error, select};
-use hotspare_host::prelude::*;
-use hotspare_local::{Client, ControlReply, ControlRequest};
+use hotspare_ipc::{Client, ControlReply, ControlRequest};
+use hotspare_os::prelude::*;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@
 
 use crate::adapter::{Adapter, Observation, Role, last_resort};
 use crate::cluster::{Cluster, Reporter};
-use hotspare_local::replica::ReplicaRecord;
+use hotspare_ipc::replica::ReplicaRecord;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(2);

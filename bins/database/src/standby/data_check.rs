@@ -1,7 +1,7 @@
 //! Decides whether the local data may be promoted (U7). It does no I/O.
 
 use crate::adapter::Observation;
-use hotspare_local::replica::ReplicaRecord;
+use hotspare_ipc::replica::ReplicaRecord;
 
 /// How many stamps a standby can have confirmed after its connection was last seen.
 const UNSEEN_STAMPS_MAX: u64 = 2;

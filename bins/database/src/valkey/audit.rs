@@ -4,7 +4,7 @@ use super::resp::Fields;
 use super::{MIN_REPLICAS, Valkey, parameters};
 use crate::adapter::{Role, finding, last_resort};
 use hotspare_core::eligibility::Reason;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 const FULL_SYNCS_MAX: u64 = 3;
 

@@ -6,8 +6,8 @@ use super::parameters::{self, PASSWORD};
 use super::resp::Fields;
 use crate::adapter::Adapter;
 use crate::settings::hidden;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::Inspection;
+use hotspare_ipc::replica::Inspection;
+use hotspare_os::prelude::*;
 
 /// The first version with `WAITAOF`. Valkey reports it too.
 const VERSION_MIN: [u32; 2] = [7, 2];

@@ -5,7 +5,7 @@ use crate::adapter::LOCAL_TIMEOUT;
 use crate::data_directory::{place_for_old_data, rename};
 use crate::process::Owner;
 use crate::unit::Unit;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -139,7 +139,7 @@ impl Instance {
         let owner = Owner::of_parent(&self.config)?;
         let path = self.override_file();
         owner.access(&path, |path| {
-            hotspare_host::atomic_file::write(path, text.as_bytes(), 0o644)
+            hotspare_os::atomic_file::write(path, text.as_bytes(), 0o644)
         })?;
         let include = format!("include {}", path.display());
         if owner.read(&self.config)?.lines().next_back() == Some(&include) {

@@ -4,7 +4,7 @@ use super::START_SETTINGS;
 use super::resp::Connection;
 use crate::adapter::Settings;
 use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 pub const PASSWORD: &str = "requirepass";
 /// The parameters that may differ, by line: paths, names, logging, hardware, and those that the adapter sets.

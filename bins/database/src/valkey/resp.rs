@@ -1,6 +1,6 @@
 //! A connection that speaks RESP2. It never reconnects, so a caller cannot continue with a restarted server unawares.
 
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Error, Read, Write};
 use std::net::{SocketAddr, TcpStream};

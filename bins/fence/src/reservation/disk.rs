@@ -3,7 +3,7 @@
 use super::paths::{self, Paths};
 use super::{ReservationStatus, Reservations, UNUSED_KEY};
 use hotspare_daemon::block;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use rustix::io::Errno;
 use rustix::ioctl::{self, Ioctl, IoctlOutput, Opcode, opcode};
 use std::ffi::c_void;

@@ -4,8 +4,8 @@
 //! "preempt and abort" into "preempt", which lets another node's pending writes complete (`drivers/md/dm.c`).
 
 use super::{ReservationStatus, Reservations};
-use hotspare_host::files;
-use hotspare_host::prelude::*;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;

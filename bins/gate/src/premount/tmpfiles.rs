@@ -1,8 +1,8 @@
 //! Lets a takeover skip systemd-tmpfiles, which is slow to start, if no rule concerns the group's file systems.
 
-use hotspare_host::files;
-use hotspare_host::prelude::*;
-use hotspare_local::gate_files;
+use hotspare_ipc::gate_files;
+use hotspare_os::files;
+use hotspare_os::prelude::*;
 use std::fs;
 use std::path::Path;
 

@@ -258,7 +258,7 @@ fn the_gate_finds_the_text_that_each_group_was_generated_from() {
     generate(case.path(), out.path(), active.path()).success();
     std::fs::write(case.path().join("cluster.kdl"), "a second edit").unwrap();
     for (group, text) in [("db", started), ("web", edited)] {
-        let source = hotspare_local::gate_files::unit_source(out.path(), group);
+        let source = hotspare_ipc::gate_files::unit_source(out.path(), group);
         assert_eq!(std::fs::read_to_string(&source).unwrap(), text, "{group}");
         assert_eq!(
             std::fs::metadata(&source).unwrap().mode() & 0o777,

@@ -3,13 +3,13 @@
 use hotspare_config::Config;
 use hotspare_core::quorum_disk::Sector;
 use hotspare_core::{Epoch, GroupId, NodeId};
-use hotspare_local::replica::Inspection;
-use hotspare_local::{ControlReply, moves, pin_file};
+use hotspare_ipc::replica::Inspection;
+use hotspare_ipc::{ControlReply, moves, pin_file};
 use hotspare_protocol::footprint::{Entries, Footprint};
 use hotspare_protocol::volume::{DataFacts, DiskFacts, VolumeState};
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_volume::layout;
-use hotspare_voter::store::{self, RegisterFile};
+use hotspare_voter_store::store::{self, RegisterFile};
 use hotspare_wire::quorum_disk::{
     Header, decode_header, decode_sector, encode_header, encode_sector,
 };

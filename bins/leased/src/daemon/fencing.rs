@@ -13,7 +13,7 @@ use hotspare_core::lease::{Input, Lease};
 use hotspare_core::message::FenceProof;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_local::{FenceStatus, Trigger};
+use hotspare_ipc::{FenceStatus, Trigger};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

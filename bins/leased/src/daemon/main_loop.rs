@@ -14,7 +14,7 @@ use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskDatagram};
 use hotspare_daemon::reload::keeps_key;
 use hotspare_daemon::{clock, notify};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;

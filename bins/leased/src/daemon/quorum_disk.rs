@@ -4,8 +4,8 @@ use super::{Daemon, Outgoing};
 use crate::time::uptime;
 use hotspare_daemon::disk_socket::{self, DiskDatagram, DiskSocket};
 use hotspare_daemon::identity;
-use hotspare_host::paths;
-use hotspare_host::prelude::*;
+use hotspare_os::paths;
+use hotspare_os::prelude::*;
 use hotspare_wire::{Frame, FrameBody};
 use std::path::Path;
 

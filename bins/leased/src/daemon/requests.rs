@@ -8,7 +8,7 @@ use hotspare_config::{FenceProofKind, Node};
 use hotspare_core::lease::{Input, ReplicaState};
 use hotspare_core::{Checkpoint, Epoch, GroupId, NodeId};
 use hotspare_daemon::clock;
-use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_ipc::{ControlReply, ControlRequest};
 
 /// Limit on concurrent `hotspare-lease hold` callers, so that connections remain for gates, replicas and commands.
 const LOCKS_MAX: usize = 384;

@@ -5,7 +5,7 @@ use crate::group::{self, GroupDriver};
 use crate::observers::bus::BusRequest;
 use hotspare_core::GroupId;
 use hotspare_daemon::{clock, identity, notify};
-use hotspare_local::NodeStatus;
+use hotspare_ipc::NodeStatus;
 
 impl Daemon {
     pub(super) fn status(&self) -> NodeStatus {

@@ -6,8 +6,8 @@ use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_host::paths;
-use hotspare_local::gate_files::GENERATED;
+use hotspare_ipc::gate_files::GENERATED;
+use hotspare_os::paths;
 use hotspare_wire::{Frame, FrameBody, StartMessage};
 use std::time::Duration;
 
@@ -194,7 +194,7 @@ impl Daemon {
             .collect();
 
         if (self.recoveries.publish(recoveries) || !groups.is_empty())
-            && let Err(error) = hotspare_local::strays::name(&groups)
+            && let Err(error) = hotspare_ipc::strays::name(&groups)
         {
             tracing::error!("{error}; cannot stop units that run without the primary role");
         }

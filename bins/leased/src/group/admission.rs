@@ -10,7 +10,7 @@ use crate::control::{Client, invalid};
 use hotspare_core::Timestamp;
 use hotspare_core::lease::{GateOutcome, GuardAbsence, Input, PhaseName, Request};
 use hotspare_daemon::cgroup;
-use hotspare_local::{ControlReply, IncarnationJson, StopProof};
+use hotspare_ipc::{ControlReply, IncarnationJson, StopProof};
 
 impl GroupDriver {
     /// Attaches a gate or `hotspare-lease hold`. Returns the resulting inputs, or the reason for a refusal.

@@ -4,8 +4,8 @@
 
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_host::files;
-use hotspare_local::data_change::STANDBY_DELAY;
+use hotspare_ipc::data_change::STANDBY_DELAY;
+use hotspare_os::files;
 use std::path::PathBuf;
 
 /// The marker of a command that was in progress when this daemon started.
@@ -82,7 +82,7 @@ mod tests {
                 waits
             );
             let is_settled = || marker.exists() == waits[1];
-            assert!(hotspare_host::wait::until(
+            assert!(hotspare_os::wait::until(
                 std::time::Duration::from_secs(10),
                 1,
                 is_settled

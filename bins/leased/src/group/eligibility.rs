@@ -222,7 +222,7 @@ impl GroupDriver {
             add(Cause::NoQuorum, &quorum_problem(status));
         }
         if self.readiness.is_out() {
-            add(Cause::Out, hotspare_local::OUT);
+            add(Cause::Out, hotspare_ipc::OUT);
         }
 
         if is_standby(status.phase) {
@@ -403,7 +403,7 @@ impl GroupDriver {
             .primary()
             .filter(|peer| peer.report.serving)
             .map(|peer| peer.node);
-        let read = || DataChange::read(hotspare_local::data_change::marker(&self.config.name));
+        let read = || DataChange::read(hotspare_ipc::data_change::marker(&self.config.name));
         self.eligibility
             .data_change
             .get_or_insert_with(read)
@@ -664,7 +664,7 @@ impl GroupDriver {
 
 fn quorum_problem(status: &Status) -> String {
     if status.voters.iter().any(|voter| voter.refuses) {
-        return hotspare_local::OTHER_VOTERS.into();
+        return hotspare_ipc::OTHER_VOTERS.into();
     }
     let answering = status.voters.iter().filter(|voter| voter.answering).count();
     format!(

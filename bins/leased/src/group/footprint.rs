@@ -2,7 +2,7 @@
 
 use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_local::ControlReply;
+use hotspare_ipc::ControlReply;
 use hotspare_wire::footprint::MESSAGE_MAX;
 use hotspare_wire::{Frame, FrameBody};
 use std::collections::VecDeque;

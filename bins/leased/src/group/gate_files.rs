@@ -3,8 +3,8 @@
 use hotspare_config::Group;
 use hotspare_core::Incarnation;
 use hotspare_core::lease::GateOutcome;
-use hotspare_host::{files, paths};
-use hotspare_local::{GateExit, IncarnationJson, StopProof};
+use hotspare_ipc::{GateExit, IncarnationJson, StopProof};
+use hotspare_os::{files, paths};
 use std::path::{Path, PathBuf};
 
 /// Converts an incarnation to its JSON form.
@@ -42,7 +42,7 @@ pub fn file(group: &str, what: &str) -> PathBuf {
 /// The gate writes its own proof. That of a lock is saved by this daemon, beside the lease page.
 fn proof_file(group: &Group) -> PathBuf {
     if group.is_lock() {
-        hotspare_local::page::path(&group.name).with_extension("proof")
+        hotspare_ipc::page::path(&group.name).with_extension("proof")
     } else {
         file(&group.name, "proof")
     }
@@ -50,7 +50,7 @@ fn proof_file(group: &Group) -> PathBuf {
 
 /// Returns the file that names the term that was last granted to a job and has no stop proof.
 fn job_file(group: &Group) -> PathBuf {
-    hotspare_local::page::path(&group.name).with_extension("job")
+    hotspare_ipc::page::path(&group.name).with_extension("job")
 }
 
 /// Records that a job holds `term`, which a daemon with another configuration could not tell.

@@ -4,7 +4,7 @@ use crate::control::{Caller, Client};
 use hotspare_core::lease::{GuardAbsence, LeaseTerm};
 use hotspare_core::{Incarnation, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_local::ControlReply;
+use hotspare_ipc::ControlReply;
 
 #[derive(Default)]
 pub struct Guard {

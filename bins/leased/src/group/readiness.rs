@@ -34,7 +34,7 @@ impl Readiness {
                  (hotspare-refresh.service): try again",
             )
         } else if self.out {
-            Err(hotspare_local::OUT)
+            Err(hotspare_ipc::OUT)
         } else if self.full {
             Err("this node is at its `room` limit")
         } else {
@@ -219,7 +219,7 @@ mod tests {
         let mut node = Readiness::default();
         assert_eq!(node.admit(), Ok(()));
         node.set_out(true);
-        assert_eq!(node.admit(), Err(hotspare_local::OUT));
+        assert_eq!(node.admit(), Err(hotspare_ipc::OUT));
 
         assert!(node.set_stale(true));
         assert!(!node.set_stale(true));

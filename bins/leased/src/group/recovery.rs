@@ -6,7 +6,7 @@ use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, restriction};
 use hotspare_core::lease::{BACKOFF_MIN, Event, Input, PeerStatus, PhaseName, Status};
 use hotspare_core::{Timestamp, majority};
 use hotspare_daemon::clock;
-use hotspare_local::strays::{Recovery, RecoveryAction};
+use hotspare_ipc::strays::{Recovery, RecoveryAction};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

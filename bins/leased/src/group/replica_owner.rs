@@ -5,7 +5,7 @@
 
 use crate::background;
 use hotspare_config::{Config, Group};
-use hotspare_host::files;
+use hotspare_os::files;
 use std::path::{Path, PathBuf};
 
 /// The contents of the file after the group's unit has left the configuration.

@@ -8,8 +8,8 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{DataStatus, Input, PhaseName, ReplicaState};
 use hotspare_core::{Checkpoint, InSyncSet, NodeId, NodeSet};
 use hotspare_daemon::cgroup;
-use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaRecord, STAMP_MAX, SyncState};
-use hotspare_local::{ControlReply, ResyncSummary};
+use hotspare_ipc::replica::{PeerProgress, ReplicaAction, ReplicaRecord, STAMP_MAX, SyncState};
+use hotspare_ipc::{ControlReply, ResyncSummary};
 use hotspare_wire::CandidateReport;
 use std::path::{Path, PathBuf};
 

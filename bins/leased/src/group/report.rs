@@ -6,7 +6,7 @@ use crate::time::millis;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::{Epoch, NodeId, Timestamp};
-use hotspare_local::moves::FailoverRecord;
+use hotspare_ipc::moves::FailoverRecord;
 use hotspare_wire::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use hotspare_config::{Config, Node};
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Epoch, NodeId, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_local::ControlReply;
+use hotspare_ipc::ControlReply;
 use hotspare_wire::{StartProgress, StartState};
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use hotspare_core::eligibility::{Cause, lease_causes};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::ObservedGroup;
 use hotspare_daemon::clock;
-use hotspare_local::{CandidateSummary, GroupStatus, Role, VoterSummary};
+use hotspare_ipc::{CandidateSummary, GroupStatus, Role, VoterSummary};
 use std::time::Duration;
 use wording::StateWording;
 pub use wording::add_forecasts;

@@ -1,7 +1,7 @@
 //! The trigger files through which path units start a group's roles.
 
 use hotspare_config::Group;
-use hotspare_local::Trigger;
+use hotspare_ipc::Trigger;
 
 /// Starts the primary role. It is level-triggered.
 const TAKE: &str = "take";

@@ -8,7 +8,7 @@ use super::{Outcome, Watched};
 use crate::events::{Accounts, GroupEvent, Uids};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::cgroup;
-use hotspare_host::files;
+use hotspare_os::files;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;

@@ -4,10 +4,10 @@ use super::{Outcome, Watched};
 use crate::directory_watch::DirectoryWatch;
 use crate::events::{GroupEvent, NodeHealth};
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_host::paths;
-use hotspare_local::health::{
+use hotspare_ipc::health::{
     Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
 };
+use hotspare_os::paths;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
@@ -139,7 +139,7 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::health::Grade;
+    use hotspare_ipc::health::Grade;
 
     #[test]
     fn an_unreadable_result_of_the_start_check_is_a_problem() {

@@ -5,7 +5,7 @@ use crate::events::GroupEvent;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::heartbeat::Health;
 use hotspare_daemon::clock;
-use hotspare_local::status::links::{self, HEAVY_LOSS_PERCENT, LinkQuality, LinkStatus};
+use hotspare_ipc::status::links::{self, HEAVY_LOSS_PERCENT, LinkQuality, LinkStatus};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

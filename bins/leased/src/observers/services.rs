@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use hotspare_bus::Unit;
 use hotspare_config::is_own_unit;
 use hotspare_daemon::cgroup;
-use hotspare_host::invocation::LastInvocation;
+use hotspare_os::invocation::LastInvocation;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::Duration;

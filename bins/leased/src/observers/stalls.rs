@@ -6,7 +6,7 @@ use crate::services::progress::{Progress, SCAN_INTERVAL, Sample};
 use crate::services::state::{Phase, Service, Stall};
 use hotspare_address::queues::{self, Listener, Port};
 use hotspare_daemon::cgroup;
-use hotspare_host::{files, paths};
+use hotspare_os::{files, paths};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -73,7 +73,7 @@ fn server_record(service: &Service) -> PathBuf {
 }
 
 fn subdirectories(directory: &Path) -> impl Iterator<Item = PathBuf> {
-    hotspare_local::strays::units_in(directory).map(move |name| directory.join(name))
+    hotspare_ipc::strays::units_in(directory).map(move |name| directory.join(name))
 }
 
 /// Returns the IDs of a cgroup and of its descendants.

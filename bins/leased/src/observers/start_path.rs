@@ -13,7 +13,7 @@ use hotspare_bus::unit::UnitStatus;
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::clock;
-use hotspare_host::paths;
+use hotspare_os::paths;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
@@ -334,7 +334,7 @@ impl StartCheck {
     fn poll(&mut self, group: &str) {
         let has_passed = health::is_checked(group) && health::start_problem(group).is_none();
         // The same service removes the flag of a repair whose group has moved away.
-        let exists = |extension| hotspare_local::gate_files::file(group, extension).exists();
+        let exists = |extension| hotspare_ipc::gate_files::file(group, extension).exists();
         self.pending_polls = if has_passed && (!exists("maintenance") || exists("open")) {
             0
         } else {

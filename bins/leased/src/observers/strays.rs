@@ -1,5 +1,5 @@
 //! Detects units that run outside the gate's control: on a standby, or outside the group's slice on the primary. A
-//! privileged service stops or moves them (`hotspare_local::strays`).
+//! privileged service stops or moves them (`hotspare_ipc::strays`).
 
 use super::subscription::{Change, Manager, Subscription, load_unit, service_at};
 use super::{Outcome, Watched, WatchedGroup};
@@ -97,7 +97,7 @@ pub async fn reconcile_after_reloads(manager: Manager) -> Outcome {
 
 /// Has the groups compared with the units that systemd has loaded.
 pub fn request_reconcile() {
-    if let Err(error) = hotspare_local::strays::reconcile_request().set() {
+    if let Err(error) = hotspare_ipc::strays::reconcile_request().set() {
         tracing::error!("cannot trigger hotspare-reconcile.service: {error}");
     }
 }
@@ -133,7 +133,7 @@ pub async fn failed_members(manager: &Manager, dependencies: &[String]) -> Outco
 /// Returns the units that have processes in the group's slice.
 fn populated_units(group: &WatchedGroup) -> BTreeSet<String> {
     let slice = cgroup::slice_directory(&group.slice());
-    hotspare_local::strays::units_in(&slice)
+    hotspare_ipc::strays::units_in(&slice)
         .filter(|unit| cgroup::populated(&slice.join(unit)))
         .collect()
 }

@@ -3,7 +3,7 @@
 use super::Outcome;
 use hotspare_core::Timestamp;
 use hotspare_core::id::fnv1a;
-use hotspare_local::timers::{modified, peer_stamp, set_modified, systemd_stamp};
+use hotspare_ipc::timers::{modified, peer_stamp, set_modified, systemd_stamp};
 use hotspare_wire::CandidateReport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

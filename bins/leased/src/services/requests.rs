@@ -1,6 +1,6 @@
 //! Passes the requests to restart and kill services to hotspare-strays.service.
 
-use hotspare_local::strays::Recovery;
+use hotspare_ipc::strays::Recovery;
 use std::time::{Duration, Instant};
 
 /// systemd ignores the trigger while that service runs, so the requests are repeated until they have had their effect.

@@ -6,7 +6,7 @@ use super::state::{Phase, Service, Stall, Symptom};
 use hotspare_address::queues::Port;
 use hotspare_core::Epoch;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_local::strays::{Recovery, RecoveryAction};
+use hotspare_ipc::strays::{Recovery, RecoveryAction};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;

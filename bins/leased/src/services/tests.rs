@@ -5,7 +5,7 @@ use super::supervisor::{Holding, Supervisor};
 use hotspare_address::queues::Port;
 use hotspare_core::Epoch;
 use hotspare_core::eligibility::Cause;
-use hotspare_local::strays::RecoveryAction;
+use hotspare_ipc::strays::RecoveryAction;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 

@@ -4,8 +4,8 @@ use super::{kernel, lock_server, teardown};
 use hotspare_config::Volume;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::journal;
-use hotspare_host::prelude::*;
-use hotspare_local::{Client, ControlRequest};
+use hotspare_ipc::{Client, ControlRequest};
+use hotspare_os::prelude::*;
 use std::time::Duration;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);

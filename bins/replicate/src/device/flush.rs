@@ -9,7 +9,7 @@
 use super::topology::{self, BlockDevice};
 use super::{ioctl, teardown};
 use hotspare_daemon::{block, notify};
-use hotspare_host::{child, files};
+use hotspare_os::{child, files};
 use nix::libc::{EBUSY, O_EXCL, O_NOCTTY, O_NONBLOCK};
 use std::fs::File;
 use std::io;

@@ -8,7 +8,7 @@ use crate::control::runtime_file;
 use crate::net::nbd::Export;
 use hotspare_config::Volume;
 use hotspare_daemon::block;
-use hotspare_host::{files, paths, wait};
+use hotspare_os::{files, paths, wait};
 use std::fs;
 use std::io;
 use std::ops::Range;

@@ -4,9 +4,9 @@
 use super::ioctl;
 use super::topology::{self, BlockDevice};
 use hotspare_daemon::block;
-use hotspare_host::Run;
-use hotspare_host::files;
-use hotspare_host::mounts::MountEntry;
+use hotspare_os::Run;
+use hotspare_os::files;
+use hotspare_os::mounts::MountEntry;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;

@@ -4,8 +4,8 @@
 //! the `slaves` links and mount sources, which keep its name.
 
 use super::ioctl;
-use hotspare_host::files;
-use hotspare_host::mounts::{self, MountEntry};
+use hotspare_os::files;
+use hotspare_os::mounts::{self, MountEntry};
 use nix::sys::stat::makedev;
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -4,7 +4,7 @@
 use super::queue::{BUFFER, DEPTH, Queue, command_code};
 use crate::net::nbd::Export;
 use bytemuck::{Pod, Zeroable};
-use hotspare_host::files;
+use hotspare_os::files;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use std::fs::File;

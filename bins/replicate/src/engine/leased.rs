@@ -4,7 +4,7 @@ use crate::net::events::{EngineEvent, InSyncSet};
 use crate::net::sockets::EventSender;
 use crate::threads;
 use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
-use hotspare_local::{Client, ControlReply, ControlRequest};
+use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 

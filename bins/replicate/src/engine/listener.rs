@@ -4,7 +4,7 @@ use crate::control::path;
 use crate::net::events::EngineEvent;
 use crate::net::sockets::EventSender;
 use crate::threads;
-use hotspare_local::calls;
+use hotspare_ipc::calls;
 use std::io;
 
 /// Starts the thread that serves the control socket of `volume`.

@@ -2,7 +2,7 @@
 
 use crate::control::{ReplicaStatus, ResyncProgress};
 use hotspare_core::NodeId;
-use hotspare_local::ResyncSummary;
+use hotspare_ipc::ResyncSummary;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -5,8 +5,8 @@ use super::{Engine, IN_SYNC_TIMEOUT, Promotion, TICK};
 use crate::control::{self, EngineReply};
 use hotspare_core::{NodeId, NodeSet, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_local::page::LeaseState;
-use hotspare_local::status::links::{self, LinkStatus};
+use hotspare_ipc::page::LeaseState;
+use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_volume::Input;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::net::link_choice::MEMORY;
 use crate::storage::latency::{LatencyHistory, Operation, WriteTimer, is_slow};
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_local::ControlRequest;
+use hotspare_ipc::ControlRequest;
 use hotspare_volume::{DiskTask, Input, ToPrimary, WriteKind};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{Engine, progress};
 use crate::control::{EngineReply, ReplicaStatus, ReplicationLag, Status, WriteStall};
 use hotspare_core::NodeId;
-use hotspare_local::ControlRequest;
+use hotspare_ipc::ControlRequest;
 use std::time::Duration;
 
 impl Engine {

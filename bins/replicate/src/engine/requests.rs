@@ -2,7 +2,7 @@
 
 use super::{Engine, Promotion, ReplySender};
 use crate::control::{EngineReply, EngineRequest};
-use hotspare_local::page::LeaseWatch;
+use hotspare_ipc::page::LeaseWatch;
 use hotspare_volume::Input;
 use std::time::Duration;
 

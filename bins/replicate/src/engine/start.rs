@@ -9,8 +9,8 @@ use hotspare_backing::backing::Backing;
 use hotspare_backing::{DISK_TIMEOUT, fingerprint, length};
 use hotspare_config::{Group, Node, Volume as VolumeSpec};
 use hotspare_daemon::{clock, identity, journal};
-use hotspare_host::paths;
-use hotspare_host::prelude::*;
+use hotspare_os::paths;
+use hotspare_os::prelude::*;
 use hotspare_volume::{Lag, VolumeConfig};
 use std::path::Path;
 

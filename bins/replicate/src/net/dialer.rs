@@ -7,7 +7,7 @@ use crate::backoff::Backoff;
 use crate::net::events::EngineEvent;
 use hotspare_config::Node;
 use hotspare_daemon::resolver;
-use hotspare_local::status::links::{self, LinkStatus};
+use hotspare_ipc::status::links::{self, LinkStatus};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};

@@ -5,7 +5,7 @@ use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
 use hotspare_backing::buffer::Shared;
 use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
-use hotspare_local::calls::Call;
+use hotspare_ipc::calls::Call;
 use std::os::unix::net::UnixStream;
 
 /// An input to the engine's loop.

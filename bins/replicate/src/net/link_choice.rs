@@ -4,7 +4,7 @@
 //! remembered after leaving it, so that two equally bad links are each tried once instead of in turns.
 
 use hotspare_core::heartbeat::Health;
-use hotspare_local::status::links::{LinkQuality, LinkStatus};
+use hotspare_ipc::status::links::{LinkQuality, LinkStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

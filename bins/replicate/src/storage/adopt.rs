@@ -4,7 +4,7 @@
 use hotspare_backing::backing::Backing;
 use hotspare_backing::length;
 use hotspare_config::{Config, Volume};
-use hotspare_host::{files, paths};
+use hotspare_os::{files, paths};
 use hotspare_volume::Superblock;
 use std::io;
 

@@ -18,7 +18,7 @@ use hotspare_backing::offline::new_superblock;
 use hotspare_backing::signatures::{self, Signature, describe};
 use hotspare_config::{Group, Node, Volume};
 use hotspare_core::{Checkpoint, Epoch, NodeId};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_volume::layout::PEERS_MAX;
 use hotspare_volume::{Range, SectorSizes, Superblock};
 use std::io;

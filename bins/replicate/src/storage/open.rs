@@ -5,7 +5,7 @@ use hotspare_backing::backing::Backing;
 use hotspare_backing::{fingerprint, length};
 use hotspare_config::{BackingConfig, Config, Group, Node, Volume};
 use hotspare_core::NodeId;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_volume::history::History;
 use hotspare_volume::layout::{self, MetadataError, Superblock};
 use std::io;

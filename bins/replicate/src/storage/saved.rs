@@ -4,7 +4,7 @@
 //! added as far as the limits allow, because a file system is only readable as a whole.
 
 use hotspare_backing::backing::Backing;
-use hotspare_host::files;
+use hotspare_os::files;
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::{Range, layout};
 use std::collections::BTreeSet;

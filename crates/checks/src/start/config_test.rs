@@ -3,7 +3,7 @@
 use super::problem;
 use super::settings::StartSettings;
 use crate::Finding;
-use hotspare_host::{prelude::*, process};
+use hotspare_os::{prelude::*, process};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::process::Output;
@@ -80,7 +80,7 @@ fn test_command(command: &[String], settings: &StartSettings) -> Option<Vec<Stri
         }
         None => vec![word.clone()],
     });
-    hotspare_host::known_services::config_test(program, &Vec::from_iter(words))
+    hotspare_os::known_services::config_test(program, &Vec::from_iter(words))
 }
 
 /// Returns the most relevant error line, or `None` if the test passed or could not run.

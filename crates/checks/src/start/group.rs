@@ -9,7 +9,7 @@ use crate::{Finding, Report, components};
 use hotspare_address::Link;
 use hotspare_bus::Unit;
 use hotspare_config::{Config, Group, Mount};
-use hotspare_host::{files, process};
+use hotspare_os::{files, process};
 use hotspare_units::membership::{MemberKind, Members};
 use hotspare_units::mounts;
 use std::path::Path;

@@ -6,7 +6,7 @@ use super::program::{check_program, interpreter};
 use super::unit::is_unknown_user;
 use crate::Finding;
 use hotspare_config::{Group, ProbeKind};
-use hotspare_host::process;
+use hotspare_os::process;
 use std::path::Path;
 
 /// Returns the problems. A dynamic user exists only while its service runs.

@@ -3,7 +3,7 @@
 use super::links::leads_into;
 use crate::properties::{LoadedUnits, MANAGED, directories, start_commands};
 use hotspare_bus::Unit;
-use hotspare_host::files;
+use hotspare_os::files;
 use std::path::Path;
 
 /// Returns whether a unit that `starts` with the group, and is ordered before `unit`, may create `path`.

@@ -6,7 +6,7 @@ use super::program::interpreter;
 use crate::properties::{MANAGED, START, binds, command_texts, directories, is_chrooted};
 use hotspare_bus::Unit;
 use hotspare_bus::unit::ExecCommand;
-use hotspare_host::{files, paths};
+use hotspare_os::{files, paths};
 use hotspare_units::hostname::original_command;
 use hotspare_units::unit_files::{assignments, shared_list};
 use std::collections::BTreeMap;

@@ -5,8 +5,8 @@ use super::problem;
 use crate::Finding;
 use crate::volumes::missing_driver;
 use hotspare_config::{Group, Volume};
-use hotspare_host::prelude::*;
-use hotspare_host::process::{self, output};
+use hotspare_os::prelude::*;
+use hotspare_os::process::{self, output};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
@@ -61,7 +61,7 @@ fn check_shared(group: &Group, device: &Path) -> Result<(), Finding> {
         Some(format!("mounted on {}", place.trim()))
     };
     match user.or_else(by_source) {
-        Some(user) if !hotspare_local::health::runs_here(&group.name) => Err(problem(
+        Some(user) if !hotspare_ipc::health::runs_here(&group.name) => Err(problem(
             format!("{} is {user}", device.display()),
             "unmount or release it",
         )),

@@ -3,8 +3,8 @@
 use crate::distribute::{Rollout, RolloutOptions, newest};
 use crate::network::PortTest;
 use hotspare_daemon::clock;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
 use hotspare_protocol::session::{HostAction, SessionAction};
 use hotspare_protocol::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction};
 use hotspare_remote::{Node, NodeReply, NodeRequest, PendingCall};

@@ -2,13 +2,13 @@
 
 use super::cluster::Cluster;
 use hotspare_core::eligibility::Cause;
-use hotspare_host::prelude::*;
-use hotspare_local::replica::SyncState;
-use hotspare_local::{GroupStatus, Role};
+use hotspare_ipc::replica::SyncState;
+use hotspare_ipc::{GroupStatus, Role};
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeState;
 use hotspare_remote::NodeRequest;
-use hotspare_storage::service::STABLE_TIME;
 use hotspare_ui::progress::ProgressBar;
+use hotspare_volume_steps::service::STABLE_TIME;
 use std::time::Duration;
 
 /// How long to wait for something that makes no progress.

@@ -7,7 +7,7 @@ use hotspare_core::joining::JoinStage;
 use hotspare_core::membership::Membership;
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_core::{NodeId, Timestamp};
-use hotspare_local::GroupStatus;
+use hotspare_ipc::GroupStatus;
 
 /// Refuses the removal of a volume that is in use here. The state of its other replicas could no longer be recorded.
 #[must_use]

@@ -3,9 +3,9 @@
 use crate::{identity, registers};
 use hotspare_config::{Config, PATH};
 use hotspare_core::LeaseRecord;
-use hotspare_host::{files, paths};
-use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{GroupStatus, NodeStatus, Role, pin_file};
+use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_ipc::{GroupStatus, NodeStatus, Role, pin_file};
+use hotspare_os::{files, paths};
 use hotspare_wire::register::StoredRegister;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

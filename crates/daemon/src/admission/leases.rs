@@ -2,8 +2,8 @@
 
 use super::{Change, legacy, needs_command};
 use hotspare_config::{Config, Group};
-use hotspare_local::GroupStatus;
-use hotspare_local::status::voter::ClusterStatus;
+use hotspare_ipc::GroupStatus;
+use hotspare_ipc::status::voter::ClusterStatus;
 use std::collections::BTreeSet;
 
 pub(super) fn disrupted_primaries(change: &Change) -> Vec<String> {

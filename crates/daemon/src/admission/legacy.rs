@@ -1,6 +1,6 @@
 //! Reads causes that releases up to 0.4.0 report only as text. Their voters may still run after an upgrade.
 
-use hotspare_local::status::voter::ClusterStatus;
+use hotspare_ipc::status::voter::ClusterStatus;
 
 /// Returns whether the voter of `disk` refuses it because its header names `cluster`.
 pub fn disk_records(voter: &ClusterStatus, disk: &str, cluster: &str) -> bool {

@@ -6,8 +6,8 @@ use hotspare_core::joining::JoinStage;
 use hotspare_core::membership::Phase;
 use hotspare_core::voter::Register;
 use hotspare_core::{Ballot, Epoch, InSyncSet, Incarnation, LeaseRecord};
-use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
-use hotspare_local::{GroupStatus, NodeStatus};
+use hotspare_ipc::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
+use hotspare_ipc::{GroupStatus, NodeStatus};
 use hotspare_wire::register::StoredRegister;
 
 const THREE: &str = include_str!("../../../../kdl-examples/three-node.kdl");
@@ -291,7 +291,7 @@ fn the_last_in_sync_replica_stays_a_candidate() {
 #[test]
 fn a_pinned_group_keeps_its_candidates_voters_and_resources() {
     let before = parse(THREE).unwrap();
-    let pin = Some(hotspare_local::PinSummary {
+    let pin = Some(hotspare_ipc::PinSummary {
         node: Some("alpha".into()),
         ..Default::default()
     });
@@ -330,7 +330,7 @@ fn a_pair_with_data_changes_its_failover_only_while_connected_and_paused() {
         ..fenced.clone()
     };
     for (paused, answering) in [(true, true), (true, false), (false, true)] {
-        let peer = |name: &String| hotspare_local::VoterSummary {
+        let peer = |name: &String| hotspare_ipc::VoterSummary {
             name: name.clone(),
             answering,
             silent_ms: None,
@@ -574,7 +574,7 @@ fn a_renamed_cluster_needs_a_disk_with_its_new_name() {
     );
 
     let refused = "cannot use /dev/sdx: it is quorum disk disk-3f9a1c2e of cluster demo".into();
-    let state = hotspare_local::status::voter::VotingState::Refused { refused };
+    let state = hotspare_ipc::status::voter::VotingState::Refused { refused };
     let group = VoterGroup {
         name: "default".into(),
         state,

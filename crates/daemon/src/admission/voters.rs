@@ -6,8 +6,8 @@ use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::membership::Phase;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
-use hotspare_local::NodeStatus;
-use hotspare_local::status::voter::{ClusterStatus, VotingState};
+use hotspare_ipc::NodeStatus;
+use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 
 /// The fix for a configuration whose voters cannot be applied.
 const HELP: &str =

@@ -5,9 +5,9 @@ use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Reason, describe};
 use hotspare_core::joining::JoinStage;
 use hotspare_core::majority;
-use hotspare_host::prelude::*;
-use hotspare_local::status::voter::VotingState;
-use hotspare_local::{GroupStatus, VoterSummary};
+use hotspare_ipc::status::voter::VotingState;
+use hotspare_ipc::{GroupStatus, VoterSummary};
+use hotspare_os::prelude::*;
 
 /// Refuses to declare `names` lost if one of them is reachable, if there is quorum, or if there would still be none.
 pub fn check_lost(config: &Config, me: &str, names: &[String], seen: &Observation) -> Result {

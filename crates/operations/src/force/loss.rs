@@ -2,7 +2,7 @@
 
 use hotspare_cluster::observation::Observation;
 use hotspare_config::{Config, Group};
-use hotspare_local::GroupStatus;
+use hotspare_ipc::GroupStatus;
 use hotspare_ui::format::span;
 
 /// Describes what declaring the nodes in `lost` lost does to each group.

@@ -4,12 +4,12 @@ use hotspare_cluster::observation::Observation;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
-use hotspare_host::prelude::*;
-use hotspare_host::{paths, wait};
-use hotspare_local::status::voter::VotingState;
-use hotspare_local::{ControlRequest, GroupStatus};
+use hotspare_ipc::status::voter::VotingState;
+use hotspare_ipc::{ControlRequest, GroupStatus};
 use hotspare_node::active::voter_status;
 use hotspare_node::control::{follow, group_status, into_result, volume_status};
+use hotspare_os::prelude::*;
+use hotspare_os::{paths, wait};
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::format::span;
@@ -160,7 +160,7 @@ fn resume_voter(config: &Config, me: &str, from: &str, group: &Group) -> Result 
     }
     hotspare_node::edit::require_root()?;
 
-    let request = hotspare_local::resume_request(&config.cluster, &group.name);
+    let request = hotspare_ipc::resume_request(&config.cluster, &group.name);
     std::fs::File::create_new(&request).cannot(Exit::CantCreate, "create", &request)?;
 
     let began = Instant::now();

@@ -5,9 +5,9 @@
 
 use hotspare_config::Group;
 use hotspare_daemon::{Exit, Failure};
-use hotspare_local::replica::{PeerProgress, SyncState};
-use hotspare_local::status::volume::{ReplicaStatus, VolumeStatus};
-use hotspare_local::{ControlReply, GroupStatus, NodeStatus, Role};
+use hotspare_ipc::replica::{PeerProgress, SyncState};
+use hotspare_ipc::status::volume::{ReplicaStatus, VolumeStatus};
+use hotspare_ipc::{ControlReply, GroupStatus, NodeStatus, Role};
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::{ConfigState, Revision};
 use hotspare_protocol::session::HostAction;

@@ -5,12 +5,12 @@ use hotspare_config::{Config, FenceKind, PATH};
 use hotspare_core::joining::JoinStage;
 use hotspare_daemon::admission::{data::strands_data, leases::holder_is_replaced};
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
-use hotspare_host::wait;
-use hotspare_local::status::voter::{ClusterStatus, VotingState};
-use hotspare_local::{GroupStatus, NodeStatus};
+use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
+use hotspare_ipc::{GroupStatus, NodeStatus};
 use hotspare_node::control;
 use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
+use hotspare_os::wait;
 use hotspare_remote::{Facts, Node, NodeRequest};
 
 /// Refuses to remove node `name` unless every `replica` keeps an in-sync node.
@@ -471,8 +471,8 @@ mod tests {
 
     #[test]
     fn a_voter_is_not_replaced_while_another_needs_its_register() {
-        use hotspare_local::VoterSummary;
-        use hotspare_local::status::voter::{VoterGroup, VoterRecord};
+        use hotspare_ipc::VoterSummary;
+        use hotspare_ipc::status::voter::{VoterGroup, VoterRecord};
         let three = Config::parse(
             "three-node.kdl",
             include_str!("../../../../kdl-examples/three-node.kdl"),

@@ -3,9 +3,9 @@
 use super::checks;
 use hotspare_cluster::{ensure_no_problems, volume_config};
 use hotspare_config::{Config, Group, PATH};
-use hotspare_host::paths::CONFIG_BACKUP;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::require_root;
+use hotspare_os::paths::CONFIG_BACKUP;
+use hotspare_os::prelude::*;
 use hotspare_protocol::session::HostAction;
 use hotspare_remote::{Node, NodeRequest, call};
 use hotspare_ui::prompt::confirm;

@@ -4,8 +4,8 @@ use super::{FactsByNode, SetupOptions, has_same_nodes};
 use hotspare_config::Node;
 use hotspare_daemon::clusters::unused_name;
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
 use hotspare_remote::{Facts, login, witness_facts};
 
 /// Chooses a name that no other cluster on these machines has, and directs the requests for the witnesses to it.

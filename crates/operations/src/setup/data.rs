@@ -6,9 +6,9 @@ use hotspare_cluster::procedure::Cluster;
 use hotspare_cluster::volume::ClusterVolume;
 use hotspare_cluster::volume_config;
 use hotspare_config::PATH;
-use hotspare_host::paths::VOLUMES;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_os::paths::VOLUMES;
+use hotspare_os::prelude::*;
 use hotspare_ui::args::DataOptions;
 
 /// Reconciles the options with a configuration that an interrupted `--data` run may have left on the other nodes.

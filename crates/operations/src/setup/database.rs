@@ -3,8 +3,8 @@
 use super::SetupOptions;
 use hotspare_cluster::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PAIR_ADAPTERS, PATH, quoted};
-use hotspare_host::prelude::*;
-use hotspare_local::replica::Inspection;
+use hotspare_ipc::replica::Inspection;
+use hotspare_os::prelude::*;
 use hotspare_remote::{Node, NodeRequest};
 
 pub struct DatabasePlan {

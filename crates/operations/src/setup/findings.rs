@@ -6,7 +6,7 @@ use hotspare_config::Group;
 use hotspare_daemon::{shell_quote, strip_controls};
 use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
 use hotspare_footprint::places;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Accepted, Entries, FootprintAction, Preview, Roots};
 use hotspare_remote::Node;
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,8 +11,8 @@ use hotspare_cluster::procedure::{Cluster, service_failure};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::{volume_add, volume_config};
 use hotspare_config::{Group, PATH};
-use hotspare_host::prelude::*;
 use hotspare_node::edit::{edited, parse};
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeAction;
 use hotspare_ui::args::Confirmation;
 

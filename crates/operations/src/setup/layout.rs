@@ -4,7 +4,7 @@ use super::{FactsByNode, SetupOptions, addresses, database, has_same_nodes};
 use hotspare_checks::host::SYSTEMD_MIN;
 use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::network::{source_address, ssh_address};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_remote::login;
 use ipnetwork::IpNetwork;
 use std::collections::BTreeMap;

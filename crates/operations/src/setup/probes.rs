@@ -3,7 +3,7 @@
 use hotspare_cluster::lines::quoted_list;
 use hotspare_config::{Config, Group, quoted};
 use hotspare_daemon::identity;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_ui::args::GroupOptions;
 use hotspare_wire::Key;
 use std::net::IpAddr;

@@ -5,7 +5,7 @@ use hotspare_cluster::lines::quoted_list;
 use hotspare_cluster::quorum_disk::UNNAMED;
 use hotspare_config::{PATH, PORT_DEFAULT, quoted};
 use hotspare_daemon::print;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 
 pub fn render_config(
     options: &SetupOptions,

@@ -2,7 +2,7 @@
 
 use hotspare_cluster::procedure::{Cluster, Plan};
 use hotspare_cluster::volume::ClusterVolume;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeAction;
 use hotspare_ui::format::bytes;
 

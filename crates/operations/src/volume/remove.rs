@@ -5,8 +5,8 @@ use hotspare_cluster::volume::{ClusterVolume, Configurations, LAST_PASS};
 use hotspare_cluster::volume_config;
 use hotspare_config::PATH;
 use hotspare_daemon::shell_quote;
-use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
 
@@ -143,7 +143,7 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     let name = &volume.volume.name;
     let group = &volume.group.name;
     let is_last = volume.group.volumes.len() == 1;
-    let directories = hotspare_storage::directories::data_directories(&volume.volume);
+    let directories = hotspare_volume_steps::directories::data_directories(&volume.volume);
     let backing = shell_quote(volume.backing(node));
 
     match &volume.volume.mount {

@@ -4,7 +4,7 @@ use hotspare_cluster::procedure::{Cluster, Plan};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_config;
 use hotspare_daemon::shell_quote;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
 

@@ -6,8 +6,8 @@ use hotspare_cluster::procedure::{Cluster, Condition, Plan, start_primary};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_config;
 use hotspare_daemon::shell_quote;
-use hotspare_host::paths::VOLUMES;
-use hotspare_host::prelude::*;
+use hotspare_os::paths::VOLUMES;
+use hotspare_os::prelude::*;
 use hotspare_protocol::volume::{ImageFacts, VolumeAction};
 use hotspare_remote::NodeRequest;
 

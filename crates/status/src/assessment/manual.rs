@@ -8,7 +8,7 @@ use crate::verdict::{Finding, Problem, is_intended};
 use hotspare_config::Config;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
-use hotspare_local::status::voter::VotingState;
+use hotspare_ipc::status::voter::VotingState;
 
 /// Reports a pause, and whether it pins the primary.
 pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {

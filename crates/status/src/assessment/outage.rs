@@ -9,7 +9,7 @@ use crate::verdict::{Finding, Problem};
 use hotspare_config::{FenceProofKind, Group};
 use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::joining::JoinStage;
-use hotspare_local::status::voter::VotingState;
+use hotspare_ipc::status::voter::VotingState;
 use hotspare_ui::format::span;
 
 const REBUILD: &str = "set the cluster up again (see `hotspare setup --help`)";
@@ -28,7 +28,7 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Fi
     if loss.rejected {
         let action = "copy the configuration from a working node, then run `hotspare apply`";
         return finding
-            .because([hotspare_local::OTHER_VOTERS.to_owned()])
+            .because([hotspare_ipc::OTHER_VOTERS.to_owned()])
             .advise([action.into()]);
     }
 

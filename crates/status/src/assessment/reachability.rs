@@ -2,7 +2,7 @@
 
 use crate::group::GroupState;
 use crate::verdict::Finding;
-use hotspare_local::reachability::AddressReachability;
+use hotspare_ipc::reachability::AddressReachability;
 use hotspare_ui::format::span;
 
 pub fn assess(state: &GroupState) -> Vec<Finding> {

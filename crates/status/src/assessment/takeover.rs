@@ -11,7 +11,7 @@ use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::takeover::{FenceEvidence, Obstacle, Outlook, VoteEvidence, write_limit};
 use hotspare_core::timetable::LEASE_MAX;
 use hotspare_daemon::admission::local_data;
-use hotspare_host::paths;
+use hotspare_os::paths;
 use hotspare_ui::format::span;
 
 /// Returns the standbys that would take over in time, and the findings. If there is none, a fault explains why.

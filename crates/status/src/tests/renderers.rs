@@ -355,7 +355,7 @@ const CASES: &[Case] = &[
         |s| {
             let [admitted, refused] =
                 [2_u8, 9].map(|host| std::net::IpAddr::from([192, 0, 2, host]));
-            let duplicate = hotspare_local::status::voter::DuplicateNode {
+            let duplicate = hotspare_ipc::status::voter::DuplicateNode {
                 node: "beta".into(),
                 admitted,
                 refused,

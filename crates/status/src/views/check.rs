@@ -4,7 +4,7 @@ use crate::assessment::assess;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Assessment, Grade, Verdict};
 use hotspare_daemon::print;
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::cmp::Reverse;
 
 pub fn check() -> Exit {

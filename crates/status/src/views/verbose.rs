@@ -1,7 +1,7 @@
 //! `hotspare status --verbose`: the lease client's detailed view of each group.
 
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_local::{GroupStatus, NodeStatus, Role};
+use hotspare_ipc::{GroupStatus, NodeStatus, Role};
 use hotspare_ui::color::Paint;
 use std::fmt::Write;
 
@@ -208,7 +208,7 @@ fn format_age(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::{CandidateSummary, FenceStatus, VoterSummary};
+    use hotspare_ipc::{CandidateSummary, FenceStatus, VoterSummary};
 
     #[test]
     fn renders_every_section() {

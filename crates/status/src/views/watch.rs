@@ -3,7 +3,7 @@
 use crate::assessment::assess;
 use crate::snapshot::Snapshot;
 use hotspare_daemon::{escape_controls, try_print};
-use hotspare_host::prelude::*;
+use hotspare_os::prelude::*;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! `hotspare status --verbose` on a witness: the arbiter's view.
 
 use hotspare_core::membership::Phase;
-use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VotingState};
+use hotspare_ipc::status::voter::{ClusterStatus, VoterGroup, VotingState};
 use hotspare_ui::color::Paint;
 use std::fmt::Write;
 

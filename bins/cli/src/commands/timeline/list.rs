@@ -1,9 +1,9 @@
 //! `hotspare timeline --list`: merge the takeover history of all candidates.
 
 use hotspare_daemon::print;
-use hotspare_host::prelude::*;
-use hotspare_local::moves::FailoverRecord;
+use hotspare_ipc::moves::FailoverRecord;
 use hotspare_node::node;
+use hotspare_os::prelude::*;
 use hotspare_remote::Node;
 use hotspare_status::timeline::{date, find, local_history};
 use hotspare_ui::format::span;

@@ -9,8 +9,8 @@ use hotspare_core::takeover::{
     CandidateFacts, Evidence, FenceEvidence, GroupFacts, Loss, Obstacle, Outlook, Readiness,
     VoteEvidence,
 };
-use hotspare_local::health::NOT_WELL;
-use hotspare_local::{CandidateSummary, GroupStatus};
+use hotspare_ipc::health::NOT_WELL;
+use hotspare_ipc::{CandidateSummary, GroupStatus};
 
 const SERVING: &str = "serving";
 
@@ -55,9 +55,9 @@ impl StateWording<'_> {
         reasons.retain(|reason| reason.cause != Cause::Unhealthy);
         match reasons.first().map(|reason| reason.cause) {
             Some(Cause::Out) if self.status.lease_term.is_none() => {
-                return hotspare_local::OUT.into();
+                return hotspare_ipc::OUT.into();
             }
-            Some(Cause::Full) => return hotspare_local::FULL.into(),
+            Some(Cause::Full) => return hotspare_ipc::FULL.into(),
             _ => {}
         }
         let summary = self.describe(&reasons);
@@ -108,7 +108,7 @@ impl StateWording<'_> {
                     Some(node) if self.shares_config => {
                         format!("standby for {}", config.node_name(node))
                     }
-                    Some(_) => hotspare_local::OTHER_VOTERS.into(),
+                    Some(_) => hotspare_ipc::OTHER_VOTERS.into(),
                     None => "standby; there is no primary".into(),
                 },
             },
@@ -260,7 +260,7 @@ fn describe_outlook(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::VoterSummary;
+    use hotspare_ipc::VoterSummary;
 
     #[test]
     fn a_standby_is_promised_only_the_groups_that_fit() {

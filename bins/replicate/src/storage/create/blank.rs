@@ -6,9 +6,9 @@ use crate::storage::local_backing;
 use hotspare_backing::{length, offline, signatures};
 use hotspare_config::{BackingConfig, Group, Node, Volume};
 use hotspare_daemon::notify;
-use hotspare_host::prelude::*;
-use hotspare_host::wait;
-use hotspare_local::{Client, GroupStatus};
+use hotspare_ipc::{Client, GroupStatus};
+use hotspare_os::prelude::*;
+use hotspare_os::wait;
 use hotspare_volume::layout;
 use std::time::Duration;
 
@@ -131,7 +131,7 @@ fn awaited_peer<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::CandidateSummary;
+    use hotspare_ipc::CandidateSummary;
 
     #[test]
     fn a_new_volume_waits_for_every_other_candidate() {

@@ -3,9 +3,9 @@
 use hotspare_backing::backing::Backing;
 use hotspare_backing::external::ExternalMetadata;
 use hotspare_config::{Group, Node, Volume};
-use hotspare_local::status::voter;
-pub use hotspare_local::status::voter::VoterRecord;
-use hotspare_local::{Client, ControlReply, ControlRequest, GroupStatus};
+use hotspare_ipc::status::voter;
+pub use hotspare_ipc::status::voter::VoterRecord;
+use hotspare_ipc::{Client, ControlReply, ControlRequest, GroupStatus};
 use hotspare_volume::layout::{self, METADATA_BLOCK, MetadataError, PEERS_MAX};
 use hotspare_volume::{Range, Superblock};
 use std::io;

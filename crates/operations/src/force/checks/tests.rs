@@ -1,6 +1,6 @@
 use super::*;
-use hotspare_local::status::voter::{ClusterStatus, ReportedCandidate, VoterGroup, VoterRecord};
-use hotspare_local::{CandidateSummary, NodeStatus};
+use hotspare_ipc::status::voter::{ClusterStatus, ReportedCandidate, VoterGroup, VoterRecord};
+use hotspare_ipc::{CandidateSummary, NodeStatus};
 use hotspare_node::edit::parse;
 use std::time::Duration;
 

@@ -1,7 +1,0 @@
-//! The storage of a voter: register files and quorum disks.
-
-#[macro_use]
-extern crate hotspare_host;
-
-pub mod quorum_disk;
-pub mod store;
