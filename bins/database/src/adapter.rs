@@ -1,6 +1,6 @@
 //! The interface between the replication rules and one kind of database.
 
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::error;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use hotspare_ipc::replica::{Inspection, ReplicaRecord};
@@ -159,7 +159,7 @@ pub trait Adapter {
     /// Returns the directories in which a commit needs free space.
     fn directories(&self) -> Result<Vec<PathBuf>>;
     /// Checks what only a managed server needs, and looks after the other consumers of its log.
-    fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>>;
+    fn audit(&mut self, cluster: &GroupClient, role: Role) -> Result<Vec<Reason>>;
     /// Makes the settings available to [`Adapter::settings_of`] on other nodes, if the server does not.
     fn publish(&mut self, _settings: &Settings) -> Result {
         Ok(())
@@ -167,7 +167,7 @@ pub trait Adapter {
     /// Logs in to `primary`, and returns its settings. Those that it does not tell have their value from `own`.
     fn settings_of(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
         own: &Settings,
     ) -> Result<Settings>;
@@ -181,7 +181,7 @@ pub trait Adapter {
     /// Makes the database writable once it has applied everything. Returns false while that is in progress.
     fn promote(&mut self, wait: &Wait) -> Result<bool>;
     /// Lets the other candidates connect for replication.
-    fn admit(&mut self, cluster: &Cluster) -> Result;
+    fn admit(&mut self, cluster: &GroupClient) -> Result;
     /// Changes what writes wait for, and returns when every later write obeys the change.
     fn set_wait(&mut self, wait: &Wait) -> Result;
     /// Stores a stamp without waiting for standbys. Returns a log position that covers it and all earlier writes,
@@ -200,7 +200,7 @@ pub trait Adapter {
         self.write_stamp(stamp).map(drop)
     }
     /// Returns the state of the standbys. Fails if writes no longer wait as [`Adapter::set_wait`] arranged.
-    fn replication(&mut self, cluster: &Cluster) -> Result<Replication>;
+    fn replication(&mut self, cluster: &GroupClient) -> Result<Replication>;
     /// Returns a problem that only the session which writes the stamps can see.
     fn stamp_finding(&self) -> Option<Reason> {
         None
@@ -210,24 +210,28 @@ pub trait Adapter {
         Ok(())
     }
     /// Returns what a consumer of this primary's log would lose in a switchover to `standby`, with the remedy.
-    fn handover_obstacle(&mut self, _cluster: &Cluster, _standby: &Peer) -> Result<Option<String>> {
+    fn handover_obstacle(
+        &mut self,
+        _cluster: &GroupClient,
+        _standby: &Peer,
+    ) -> Result<Option<String>> {
         Ok(None)
     }
     /// Starts to send a clone to a standby that has asked for one, if the server cannot do that itself.
-    fn serve_clone(&mut self, _cluster: &Cluster) -> Result {
+    fn serve_clone(&mut self, _cluster: &GroupClient) -> Result {
         Ok(())
     }
 
     /// Does periodic housekeeping, in both roles.
-    fn maintain(&mut self, cluster: &Cluster) -> Result;
+    fn maintain(&mut self, cluster: &GroupClient) -> Result;
     /// Checks that `primary` is writable and would accept this node's replication connection now.
-    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result;
+    fn probe(&mut self, cluster: &GroupClient, primary: &Peer) -> Result;
     /// Replicates from `primary`. It is called repeatedly, also while the server is starting.
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result;
+    fn follow(&mut self, cluster: &GroupClient, primary: &Peer) -> Result;
     /// Returns what a consumer of the primary's log would lose if this standby were promoted now.
     fn missing_for_consumers(
         &mut self,
-        _cluster: &Cluster,
+        _cluster: &GroupClient,
         _primary: &Peer,
     ) -> Result<Option<Reason>> {
         Ok(None)
@@ -236,13 +240,13 @@ pub trait Adapter {
         false
     }
     /// Discards the writes that `primary` does not have, while the server is stopped.
-    fn rewind(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result {
+    fn rewind(&mut self, _cluster: &GroupClient, _primary: &Peer) -> Result {
         Err(error("this database cannot be rewound"))
     }
     /// Replaces the data with a copy of the primary's, while the server is stopped. The old data is kept.
     fn clone_from(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
         progress: &mut dyn FnMut(u8),
     ) -> Result;

@@ -55,7 +55,7 @@ impl Peer {
 }
 
 #[derive(Clone)]
-pub struct Cluster {
+pub struct GroupClient {
     pub group: String,
     pub me: String,
     pub id: u64,
@@ -80,7 +80,7 @@ fn account(one: &Node, other: &Node) -> String {
     format!("hotspare_{:016x}", one.id.0 ^ other.id.0)
 }
 
-impl Cluster {
+impl GroupClient {
     /// Reads the configuration that the lease client uses. Returns `None` if the group has no adapter on this node.
     pub fn load(name: &str) -> Result<Option<Self>> {
         let path = Path::new(paths::CONFIG);

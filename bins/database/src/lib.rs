@@ -30,7 +30,7 @@ mod valkey;
 mod watcher;
 
 use args::{Args, Command};
-use cluster::Cluster;
+use cluster::GroupClient;
 use hotspare_daemon::run;
 use hotspare_os::prelude::*;
 use std::process::ExitCode;
@@ -70,10 +70,11 @@ fn execute(command: Command) -> Result {
         }
         Command::Quiesce { group, unit } => mariadb::quiesce(&group, &unit),
         Command::Promote { group } => primary::run(
-            Cluster::load(&group)?.ok_or_else(|| failure!(No, "group {group} has no adapter"))?,
+            GroupClient::load(&group)?
+                .ok_or_else(|| failure!(No, "group {group} has no adapter"))?,
         ),
         Command::Follow { group } => {
-            while let Some(cluster) = Cluster::load(&group)? {
+            while let Some(cluster) = GroupClient::load(&group)? {
                 let monitored = cluster.clone();
                 std::thread::spawn(move || monitor::run(&monitored));
                 standby::run(cluster)?;

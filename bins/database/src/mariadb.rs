@@ -26,7 +26,7 @@ use crate::adapter::{
     Adapter, LOCAL_TIMEOUT, Observation, Replication, Role, Settings, Stamp, Wait, finding,
     last_resort,
 };
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::data_directory::is_full;
 use crate::settings;
 use crate::watcher::Watcher;
@@ -406,7 +406,7 @@ impl Adapter for Mariadb {
         Ok(vec![self.instance.data.clone()])
     }
 
-    fn audit(&mut self, _: &Cluster, role: Role) -> Result<Vec<Reason>> {
+    fn audit(&mut self, _: &GroupClient, role: Role) -> Result<Vec<Reason>> {
         let state = self.query(
             "SHOW GLOBAL STATUS LIKE 'Threads_connected'; SELECT @@max_connections AS connections, \
              @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3) AS durable, \
@@ -445,7 +445,7 @@ impl Adapter for Mariadb {
 
     fn settings_of(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
         own: &Settings,
     ) -> Result<Settings> {
@@ -551,7 +551,7 @@ impl Adapter for Mariadb {
         Ok(true)
     }
 
-    fn admit(&mut self, cluster: &Cluster) -> Result {
+    fn admit(&mut self, cluster: &GroupClient) -> Result {
         self.query("STOP SLAVE; RESET SLAVE ALL;")?;
         self.maintain(cluster)?;
         let standby = cluster
@@ -617,7 +617,7 @@ impl Adapter for Mariadb {
         self.query(stamps::TEST_WRITE).map(drop)
     }
 
-    fn replication(&mut self, cluster: &Cluster) -> Result<Replication> {
+    fn replication(&mut self, cluster: &GroupClient) -> Result<Replication> {
         let state = self.query(&format!(
             "SELECT CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied, @@server_id AS id, \
              @@read_only AS read_only, @@rpl_semi_sync_master_timeout > 1e11 AND @@rpl_semi_sync_master_wait_no_slave \
@@ -694,7 +694,7 @@ impl Adapter for Mariadb {
         Ok(replication)
     }
 
-    fn serve_clone(&mut self, cluster: &Cluster) -> Result {
+    fn serve_clone(&mut self, cluster: &GroupClient) -> Result {
         let Some(standby) = cluster.peers.first().cloned() else {
             return Ok(());
         };
@@ -726,7 +726,7 @@ impl Adapter for Mariadb {
     }
 
     /// Creates the peer's account. It can replicate, read the replication state, and read the data.
-    fn maintain(&mut self, cluster: &Cluster) -> Result {
+    fn maintain(&mut self, cluster: &GroupClient) -> Result {
         if self.serving.is_none() && self.admitted == Some(self.sessions) {
             return Ok(());
         }
@@ -757,7 +757,7 @@ impl Adapter for Mariadb {
         Ok(())
     }
 
-    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    fn probe(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         // The monitor names the filter.
         if self.origin()? == Origin::Incomplete {
             let check = self.instance.check_options()?;
@@ -766,13 +766,13 @@ impl Adapter for Mariadb {
         self.find_link(cluster, primary).map(drop)
     }
 
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    fn follow(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         self.replicate_from(cluster, primary)
     }
 
     fn clone_from(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
         progress: &mut dyn FnMut(u8),
     ) -> Result {

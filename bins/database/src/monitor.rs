@@ -3,7 +3,7 @@
 //! It has a thread and an adapter of its own, so a slow check never delays replication or a promotion.
 
 use crate::adapter::{Adapter, LOGIN_TIMEOUT, Role, finding, is_same_problem, last_resort};
-use crate::cluster::{Cluster, LeaseClient, Reporter};
+use crate::cluster::{GroupClient, LeaseClient, Reporter};
 use crate::data_directory::is_full;
 use crate::disk_probe::DiskProbe;
 use crate::settings::differences;
@@ -25,7 +25,7 @@ const INSPECTION_PAUSE_FACTOR: u32 = 10;
 const UNUSABLE_ROUNDS_MAX: u32 = 3;
 
 struct Monitor<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a GroupClient,
     adapter: Box<dyn Adapter>,
     leased: LeaseClient,
     inspection: Inspection,
@@ -37,7 +37,7 @@ struct Monitor<'a> {
 }
 
 /// Runs until the configuration changes.
-pub fn run(cluster: &Cluster) {
+pub fn run(cluster: &GroupClient) {
     let mut reporter = Reporter::new(&cluster.group);
     let (sender, rounds) = channel();
     let monitored = cluster.clone();
@@ -71,7 +71,7 @@ pub fn run(cluster: &Cluster) {
 }
 
 /// Sends the findings of each round. Any step can block, so another thread reports them.
-fn run_rounds(cluster: &Cluster, findings: &Sender<Vec<Reason>>) {
+fn run_rounds(cluster: &GroupClient, findings: &Sender<Vec<Reason>>) {
     let mut monitor = None;
     loop {
         thread::sleep(INTERVAL);
@@ -107,7 +107,7 @@ fn not_serving(role: Role, text: String) -> Reason {
 }
 
 impl Monitor<'_> {
-    fn new(cluster: &Cluster) -> Result<Monitor<'_>> {
+    fn new(cluster: &GroupClient) -> Result<Monitor<'_>> {
         Ok(Monitor {
             cluster,
             adapter: select::open_for(cluster)?,

@@ -22,7 +22,7 @@ mod wait;
 use crate::adapter::{
     Adapter, Connection, LOCAL_TIMEOUT, Observation, Replication, Role, Settings, Stamp, Wait,
 };
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::data_directory::free_bytes;
 use crate::session::Session;
 use crate::{error, process};
@@ -139,7 +139,7 @@ impl Postgresql {
         self.query(&format!("EXECUTE {name};"))
     }
 
-    fn allow_replication(&mut self, cluster: &Cluster) -> Result {
+    fn allow_replication(&mut self, cluster: &GroupClient) -> Result {
         let path = self.query("SHOW hba_file;")?;
         if self.instance.allow_replication(cluster, Path::new(&path))? {
             self.reload()?;
@@ -244,7 +244,7 @@ impl Adapter for Postgresql {
         Ok(all)
     }
 
-    fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
+    fn audit(&mut self, cluster: &GroupClient, role: Role) -> Result<Vec<Reason>> {
         audit::audit(self, cluster, role)
     }
 
@@ -254,7 +254,7 @@ impl Adapter for Postgresql {
 
     fn settings_of(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
         own: &Settings,
     ) -> Result<Settings> {
@@ -334,7 +334,7 @@ impl Adapter for Postgresql {
         self.holds("NOT pg_is_in_recovery()")
     }
 
-    fn admit(&mut self, cluster: &Cluster) -> Result {
+    fn admit(&mut self, cluster: &GroupClient) -> Result {
         self.instance.write(ORIGIN, REPLICATED)?;
         // PostgreSQL leaves this file if standby.signal exists too.
         self.instance.remove(overrides::RECOVERY_SIGNAL)?;
@@ -377,7 +377,7 @@ impl Adapter for Postgresql {
     }
 
     /// A standby does not count while another replica has its name, because either one can acknowledge a commit.
-    fn replication(&mut self, cluster: &Cluster) -> Result<Replication> {
+    fn replication(&mut self, cluster: &GroupClient) -> Result<Replication> {
         let rows = self.query_prepared(
             "senders",
             "SELECT (pg_current_wal_flush_lsn() - '0/0') || '|' || current_setting('synchronous_standby_names') \
@@ -441,14 +441,18 @@ impl Adapter for Postgresql {
             .map(drop)
     }
 
-    fn handover_obstacle(&mut self, cluster: &Cluster, standby: &Peer) -> Result<Option<String>> {
+    fn handover_obstacle(
+        &mut self,
+        cluster: &GroupClient,
+        standby: &Peer,
+    ) -> Result<Option<String>> {
         match archive::handover_obstacle(self, cluster, standby)? {
             None => consumers::handover_obstacle(self, cluster, standby),
             obstacle => Ok(obstacle),
         }
     }
 
-    fn maintain(&mut self, cluster: &Cluster) -> Result {
+    fn maintain(&mut self, cluster: &GroupClient) -> Result {
         let slots = array(cluster.peers.iter().map(|peer| slot(peer.id)));
         let retained_max = free_bytes(&self.instance.data.join("pg_wal"))? / FREE_SPACE_FACTOR;
         self.query(&format!(
@@ -476,12 +480,12 @@ impl Adapter for Postgresql {
         Ok(())
     }
 
-    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    fn probe(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         self.link = Some(repair::probe(&mut self.instance, cluster, primary)?);
         Ok(())
     }
 
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    fn follow(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         if self.instance.read(ORIGIN)? == STANDALONE {
             return Ok(());
         }
@@ -505,7 +509,7 @@ impl Adapter for Postgresql {
 
     fn missing_for_consumers(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
     ) -> Result<Option<Reason>> {
         consumers::awaited_slot(self, cluster, primary)
@@ -515,14 +519,14 @@ impl Adapter for Postgresql {
         true
     }
 
-    fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    fn rewind(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         self.session = None;
         repair::rewind(&self.instance, cluster, primary)
     }
 
     fn clone_from(
         &mut self,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         primary: &Peer,
         progress: &mut dyn FnMut(u8),
     ) -> Result {

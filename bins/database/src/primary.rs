@@ -9,7 +9,7 @@ mod handover;
 mod members;
 
 use crate::adapter::{Adapter, Replication, Stamp, Wait, finding};
-use crate::cluster::{Cluster, LeaseClient, Peer, Reporter};
+use crate::cluster::{GroupClient, LeaseClient, Peer, Reporter};
 use crate::data_directory::is_full;
 use crate::disk_probe::DiskProbe;
 use crate::{error, select};
@@ -37,7 +37,7 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 const VOTE_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct Primary {
-    cluster: Cluster,
+    cluster: GroupClient,
     adapter: Box<dyn Adapter>,
     leased: LeaseClient,
     /// The latest settled record.
@@ -70,7 +70,7 @@ impl From<Failure> for Interruption {
 }
 
 /// Runs until systemd stops the service. An error makes the group fail over.
-pub fn run(cluster: Cluster) -> Result {
+pub fn run(cluster: GroupClient) -> Result {
     let mut primary = Primary {
         adapter: select::open_for(&cluster)?,
         leased: LeaseClient::new(&cluster.group),
@@ -373,7 +373,7 @@ impl Primary {
         let changed = self
             .cluster
             .is_outdated()
-            .then(|| Cluster::load(&self.cluster.group));
+            .then(|| GroupClient::load(&self.cluster.group));
         let Some(Ok(Some(cluster))) = changed else {
             return Ok(());
         };

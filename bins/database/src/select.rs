@@ -1,7 +1,7 @@
 //! Selects the adapter for a database.
 
 use crate::adapter::Adapter;
-use crate::cluster::Cluster;
+use crate::cluster::GroupClient;
 use crate::mariadb::Mariadb;
 use crate::postgresql::Postgresql;
 use crate::valkey::Valkey;
@@ -36,6 +36,6 @@ pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
     }
 }
 
-pub fn open_for(cluster: &Cluster) -> Result<Box<dyn Adapter>> {
+pub fn open_for(cluster: &GroupClient) -> Result<Box<dyn Adapter>> {
     open(&cluster.adapter, &cluster.unit.0)
 }

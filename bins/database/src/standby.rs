@@ -5,7 +5,7 @@ mod consumers;
 mod data_check;
 
 use crate::adapter::{Adapter, Observation};
-use crate::cluster::{Cluster, LeaseClient, Peer, runtime_file};
+use crate::cluster::{GroupClient, LeaseClient, Peer, runtime_file};
 use crate::data_directory::is_full;
 use crate::select;
 use hotspare_ipc::replica::{ReplicaAction, ReplicaRecord};
@@ -51,7 +51,7 @@ impl Symptom {
 }
 
 struct Standby<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a GroupClient,
     adapter: Box<dyn Adapter>,
     leased: LeaseClient,
     consumers: consumers::ConsumerCheck,
@@ -76,7 +76,7 @@ struct Standby<'a> {
 }
 
 /// Runs until the configuration changes.
-pub fn run(cluster: Cluster) -> Result {
+pub fn run(cluster: GroupClient) -> Result {
     let mut standby = Standby {
         cluster: &cluster,
         adapter: select::open_for(&cluster)?,

@@ -12,7 +12,7 @@ mod resp;
 use crate::adapter::{
     Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait, finding,
 };
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::data_directory::ensure_space;
 use crate::watcher::Watcher;
 use crate::{error, settings};
@@ -245,12 +245,12 @@ impl Adapter for Valkey {
             .collect())
     }
 
-    fn audit(&mut self, _: &Cluster, role: Role) -> Result<Vec<Reason>> {
+    fn audit(&mut self, _: &GroupClient, role: Role) -> Result<Vec<Reason>> {
         audit::audit(self, role)
     }
 
     /// The replication account must not read the configuration, so this continues as the default user.
-    fn settings_of(&mut self, _: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
+    fn settings_of(&mut self, _: &GroupClient, primary: &Peer, own: &Settings) -> Result<Settings> {
         let configured = self.instance.settings()?;
         let mut connection = connect(primary, self.find_link(primary)?, configured.port())?;
         let login = ["AUTH", "default", configured.get(parameters::PASSWORD, "")];
@@ -288,7 +288,7 @@ impl Adapter for Valkey {
         self.call(&["REPLICAOF", "NO", "ONE"]).map(|_| true)
     }
 
-    fn admit(&mut self, cluster: &Cluster) -> Result {
+    fn admit(&mut self, cluster: &GroupClient) -> Result {
         self.maintain(cluster)?;
         let port = self.port()?;
         self.standby = cluster.peers.first().map(|peer| {
@@ -354,7 +354,7 @@ impl Adapter for Valkey {
             .then(|| finding(text))
     }
 
-    fn replication(&mut self, _: &Cluster) -> Result<Replication> {
+    fn replication(&mut self, _: &GroupClient) -> Result<Replication> {
         let was_persistent = std::mem::take(&mut self.standby_is_persistent);
         let answer = self
             .standby
@@ -410,7 +410,7 @@ impl Adapter for Valkey {
     }
 
     /// Creates the peer's account, which can replicate and read the replication state. A restart deletes it.
-    fn maintain(&mut self, cluster: &Cluster) -> Result {
+    fn maintain(&mut self, cluster: &GroupClient) -> Result {
         for Peer {
             account, password, ..
         } in &cluster.peers
@@ -433,7 +433,7 @@ impl Adapter for Valkey {
         Ok(())
     }
 
-    fn probe(&mut self, _: &Cluster, primary: &Peer) -> Result {
+    fn probe(&mut self, _: &GroupClient, primary: &Peer) -> Result {
         self.find_link(primary)?;
         ensure!(
             !self.is_empty,
@@ -443,7 +443,7 @@ impl Adapter for Valkey {
         Ok(())
     }
 
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    fn follow(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         if self.connection.is_none()
             || self
                 .connected_at
@@ -485,7 +485,7 @@ impl Adapter for Valkey {
     }
 
     /// The empty server then synchronizes by itself.
-    fn clone_from(&mut self, _: &Cluster, _: &Peer, _: &mut dyn FnMut(u8)) -> Result {
+    fn clone_from(&mut self, _: &GroupClient, _: &Peer, _: &mut dyn FnMut(u8)) -> Result {
         self.connection = None;
         self.instance.set_data_aside()
     }

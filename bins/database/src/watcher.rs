@@ -1,6 +1,6 @@
 //! Polls a standby in the background, so that an unreachable one never delays the primary's decisions.
 
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use hotspare_os::prelude::*;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
@@ -22,7 +22,7 @@ pub struct Watcher<T> {
 impl<T: Clone + Send + 'static> Watcher<T> {
     /// Connects to each of the peer's links in turn, and calls `ask` on the connection until it fails.
     pub fn start<C: 'static>(
-        cluster: &Cluster,
+        cluster: &GroupClient,
         peer: &Peer,
         connect: impl Fn(IpAddr) -> Result<C> + Send + 'static,
         ask: fn(&mut C) -> Result<T>,

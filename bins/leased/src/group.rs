@@ -42,7 +42,7 @@ use gate_files::{file, is_stale, read_job, read_proof};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{
     Command, Event, GuardEvidence, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState,
-    Request, Verdict,
+    Request, RequestOutcome,
 };
 use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
 use hotspare_core::{NodeId, Timestamp};
@@ -362,7 +362,7 @@ impl GroupDriver {
         self.why = self.messages(config).log(&me.name, event);
     }
 
-    fn answer(&mut self, config: &Config, me: &Node, request: u64, verdict: Verdict) {
+    fn answer(&mut self, config: &Config, me: &Node, request: u64, verdict: RequestOutcome) {
         let Some(waiting) = self.requests.take(request) else {
             return;
         };
@@ -371,8 +371,8 @@ impl GroupDriver {
             .explain_refusal(config, me, verdict)
             .unwrap_or_else(|| self.messages(config).verdict(verdict));
         match verdict {
-            Verdict::Held(_) if waiting.is_guard => self.set_guard(&waiting.client),
-            Verdict::Held(_) | Verdict::HandedTo(_) => waiting.client.done(text),
+            RequestOutcome::Held(_) if waiting.is_guard => self.set_guard(&waiting.client),
+            RequestOutcome::Held(_) | RequestOutcome::HandedTo(_) => waiting.client.done(text),
             _ => waiting.client.send(ControlReply::Refused {
                 reason: text,
                 retry: may_retry(verdict),

@@ -2,7 +2,7 @@
 
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Reason, describe};
-use hotspare_core::lease::{Event, StopReason, Verdict};
+use hotspare_core::lease::{Event, RequestOutcome, StopReason};
 use hotspare_core::{Epoch, NodeId};
 use hotspare_daemon::{Priority, record};
 use std::time::Duration;
@@ -365,68 +365,70 @@ impl MessageContext<'_> {
     }
 
     /// Describes the outcome of an operator's request.
-    pub fn verdict(&self, verdict: Verdict) -> String {
+    pub fn verdict(&self, verdict: RequestOutcome) -> String {
         let me_standby = match self.group.name.as_str() {
             "default" => "systemctl start cluster-standby.target".to_owned(),
             name => format!("systemctl start cluster-standby@{name}.target"),
         };
 
         match verdict {
-            Verdict::Held(epoch) => format!("this node is primary in epoch {epoch}"),
-            Verdict::HandedTo(node) => format!("{} is now primary", self.name(node)),
-            Verdict::NoQuorum { answering, voters } => {
+            RequestOutcome::Held(epoch) => format!("this node is primary in epoch {epoch}"),
+            RequestOutcome::HandedTo(node) => format!("{} is now primary", self.name(node)),
+            RequestOutcome::NoQuorum { answering, voters } => {
                 format!(
                     "no quorum: only {answering} of {voters} voters are reachable from this node"
                 )
             }
-            Verdict::FlushFailed(node) if self.group.replica.is_some() => format!(
+            RequestOutcome::FlushFailed(node) if self.group.replica.is_some() => format!(
                 "{0} stays primary, because a standby is still applying its backlog, lacks a replication slot or could \
                  not complete the WAL archive\nFor the cause, run on {0}: journalctl -u 'cluster-promote*'",
                 self.name(node)
             ),
-            Verdict::FlushFailed(node) => format!(
+            RequestOutcome::FlushFailed(node) => format!(
                 "{0} cannot flush its volumes and stays primary\nOn {0}, run: journalctl -u 'hotspare-volume@*'",
                 self.name(node)
             ),
-            Verdict::HolderBusy(node) => format!(
+            RequestOutcome::HolderBusy(node) => format!(
                 "{} is in the middle of a role change; try again",
                 self.name(node)
             ),
-            Verdict::HolderSilent(node) => {
+            RequestOutcome::HolderSilent(node) => {
                 format!(
                     "{} holds the lease but is unreachable from this node",
                     self.name(node)
                 )
             }
-            Verdict::NotReady(node) => format!(
+            RequestOutcome::NotReady(node) => format!(
                 "{} is not eligible (see `hotspare status` there)",
                 self.name(node)
             ),
-            Verdict::NotStandby => format!("this node is not a standby; run `{me_standby}`"),
-            Verdict::NoSuccessor => "no other candidate is eligible".into(),
-            Verdict::Stopping => {
+            RequestOutcome::NotStandby => format!("this node is not a standby; run `{me_standby}`"),
+            RequestOutcome::NoSuccessor => "no other candidate is eligible".into(),
+            RequestOutcome::Stopping => {
                 "the services of the previous lease term are still stopping here; try again".into()
             }
-            Verdict::Superseded => "superseded by another request".into(),
-            Verdict::OtherVoters(node) => {
+            RequestOutcome::Superseded => "superseded by another request".into(),
+            RequestOutcome::OtherVoters(node) => {
                 format!(
                     "{} is already primary; {}",
                     self.name(node),
                     hotspare_ipc::OTHER_VOTERS
                 )
             }
-            Verdict::Lost => {
+            RequestOutcome::Lost => {
                 "the primary lost its lease during the switchover; automatic failover follows"
                     .into()
             }
-            Verdict::TimedOut => "the primary did not finish stopping its services in time".into(),
+            RequestOutcome::TimedOut => {
+                "the primary did not finish stopping its services in time".into()
+            }
         }
     }
 }
 
 /// Returns whether the same request may succeed later.
-pub fn may_retry(verdict: Verdict) -> bool {
-    use Verdict::{NoSuccessor, NotReady, NotStandby, OtherVoters};
+pub fn may_retry(verdict: RequestOutcome) -> bool {
+    use RequestOutcome::{NoSuccessor, NotReady, NotStandby, OtherVoters};
     !matches!(
         verdict,
         NotStandby | NotReady(_) | NoSuccessor | OtherVoters(_)

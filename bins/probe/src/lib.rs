@@ -11,7 +11,7 @@ mod check;
 mod uplink;
 
 use args::Args;
-use hotspare_core::probe::{ProbeCounter, Verdict};
+use hotspare_core::probe::{ProbeCounter, ProbeVerdict};
 use hotspare_daemon::{Priority, journal, message_id, notify, record, run};
 use hotspare_os::prelude::*;
 use hotspare_prober::check::{Kind, ask};
@@ -72,11 +72,11 @@ fn watch(args: &Args) -> Result<Exit> {
         }
 
         match verdict {
-            Some(Verdict::Up) => {
+            Some(ProbeVerdict::Up) => {
                 up = true;
                 notify::ready("healthy");
             }
-            Some(Verdict::Down) => {
+            Some(ProbeVerdict::Down) => {
                 let why = result.err().unwrap_or_default();
                 let message = format!("{group}: {probe} failed {fall} times in a row: {why}");
                 let fields = [("GROUP", group.clone()), ("PROBE", probe)];

@@ -2,7 +2,7 @@
 
 use crate::args::Args;
 use crate::describe;
-use hotspare_core::probe::{ProbeCounter, Verdict};
+use hotspare_core::probe::{ProbeCounter, ProbeVerdict};
 use hotspare_daemon::notify;
 use hotspare_ipc::{Client, ControlError, ControlRequest};
 use hotspare_os::prelude::*;
@@ -28,7 +28,7 @@ pub fn watch(args: &Args) -> Result<Exit> {
         let began = Instant::now();
         let result = ask(&args.kind, args.timeout);
         if let Some(verdict) = tally.note(result.is_ok()) {
-            good = verdict == Verdict::Up;
+            good = verdict == ProbeVerdict::Up;
             client = None; // Withdraw the previous report.
         }
 

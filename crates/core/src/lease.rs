@@ -40,7 +40,7 @@ pub use forced::{TAKEOVER_BALLOTS, TakeoverRefusal};
 pub use io::{Command, Input};
 pub use pin::{PinRecord, PinStatus};
 pub use readoption::{GuardAbsence, GuardEvidence};
-pub use request::{Request, Verdict};
+pub use request::{Request, RequestOutcome};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
 
 use crate::ballot::{Ballot, LeaseRecord};

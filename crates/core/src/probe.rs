@@ -2,7 +2,7 @@
 
 /// A change of a probe's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ProbeVerdict {
     /// The probe passed `rise` times in a row.
     Up,
     /// The probe was up and failed `fall` times in a row.
@@ -36,7 +36,7 @@ impl ProbeCounter {
     }
 
     /// Records a result and returns the new state if it changed.
-    pub fn note(&mut self, good: bool) -> Option<Verdict> {
+    pub fn note(&mut self, good: bool) -> Option<ProbeVerdict> {
         self.row = if good == self.good {
             self.row.saturating_add(1)
         } else {
@@ -46,11 +46,11 @@ impl ProbeCounter {
         match (self.up, good) {
             (false, true) if self.row >= self.rise => {
                 self.up = true;
-                Some(Verdict::Up)
+                Some(ProbeVerdict::Up)
             }
             (true, false) if self.row >= self.fall => {
                 self.up = false;
-                Some(Verdict::Down)
+                Some(ProbeVerdict::Down)
             }
             _ => None,
         }
@@ -70,8 +70,8 @@ mod tests {
     fn play(rise: u32, fall: u32, answers: &str) -> String {
         let mut tally = ProbeCounter::new(rise, fall);
         let say = |answer| match tally.note(answer == '+') {
-            Some(Verdict::Up) => 'U',
-            Some(Verdict::Down) => 'D',
+            Some(ProbeVerdict::Up) => 'U',
+            Some(ProbeVerdict::Down) => 'D',
             None => '.',
         };
         answers.chars().map(say).collect()

@@ -3,7 +3,7 @@
 
 use crate::NodeId;
 use crate::lease::{
-    Command, Event, GateOutcome, Input, Lease, LeaseConfig, PhaseName, Status, Verdict,
+    Command, Event, GateOutcome, Input, Lease, LeaseConfig, PhaseName, RequestOutcome, Status,
 };
 use crate::message::FromVoter;
 use crate::time::Timestamp;
@@ -38,7 +38,7 @@ pub struct VirtualCluster {
     pub gates: bool,
     /// Logged events, with node and time in milliseconds.
     pub events: Vec<(NodeId, u64, Event)>,
-    pub answers: Vec<(NodeId, u64, Verdict)>,
+    pub answers: Vec<(NodeId, u64, RequestOutcome)>,
     /// All commands issued.
     pub commands: Vec<(NodeId, u64, Command)>,
     queue: VecDeque<(NodeId, Command)>,

@@ -21,11 +21,11 @@ use hotspare_protocol::{DrillAction, NodeRequest};
 use hotspare_status::assessment;
 use hotspare_status::snapshot::Snapshot;
 use hotspare_status::timeline::{self, Timeline};
-use hotspare_status::verdict::Grade;
+use hotspare_status::verdict::Protection;
 use hotspare_ui::args::{Drill, Fault};
 use hotspare_ui::prompt::{confirm, is_interactive, reveal};
 use hotspare_wire::CandidateCondition;
-use plan::Plan;
+use plan::DrillPlan;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// How long the client samples before the fault and after recovery.
@@ -64,7 +64,7 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String)> {
     ensure!(hotspare_os::is_root(), NoPerm, "this command requires root");
 
     let snapshot = Snapshot::collect()?;
-    let plan = Plan::new(&snapshot, what, args)?;
+    let plan = DrillPlan::new(&snapshot, what, args)?;
     if args.json {
         eprintln!("{}", plan.text.trim_end())
     } else {
@@ -103,7 +103,7 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String)> {
     ))
 }
 
-impl Plan<'_> {
+impl DrillPlan<'_> {
     fn execute(&self) -> Result<DrillResult> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let request = NodeRequest::Drill {
@@ -269,7 +269,7 @@ impl Plan<'_> {
         });
         Some(RecoveryState {
             primary: state.primary().map(|primary| primary.name.clone()),
-            protected: assessment.grade() == Grade::Protected,
+            protected: assessment.grade() == Protection::Protected,
             eligible: eligible.map(|candidate| candidate.name.clone()).collect(),
             summary: assessment.text().replace('\n', "; "),
         })

@@ -11,7 +11,7 @@ use hotspare_status::assessment::assess;
 use hotspare_status::forecast;
 use hotspare_status::group::GroupState;
 use hotspare_status::snapshot::Snapshot;
-use hotspare_status::verdict::Grade;
+use hotspare_status::verdict::Protection;
 use hotspare_ui::args::{Drill, Fault, WhatIf};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const STALL_DURATION: Duration = Duration::from_secs(20);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// The fault that a drill injects, and how it measures the outage.
-pub struct Plan<'a> {
+pub struct DrillPlan<'a> {
     pub config: &'a Config,
     pub group: &'a Group,
     pub what: Fault,
@@ -54,9 +54,9 @@ fn not_started(why: impl std::fmt::Display) -> Failure {
     failure!(No, "drill not started: {why}")
 }
 
-impl<'a> Plan<'a> {
+impl<'a> DrillPlan<'a> {
     /// Checks the preconditions and builds the plan.
-    pub fn new(snapshot: &'a Snapshot, what: Fault, args: &Drill) -> Result<Plan<'a>> {
+    pub fn new(snapshot: &'a Snapshot, what: Fault, args: &Drill) -> Result<DrillPlan<'a>> {
         let config = &snapshot.config;
         let facts = snapshot.groups();
         let Some(state) = facts.iter().find(|facts| facts.group.name == args.group) else {
@@ -114,7 +114,7 @@ impl<'a> Plan<'a> {
 
         let budget_ms = u64::try_from(state.group.outage_budget.as_millis()).unwrap_or(u64::MAX);
         let cut = state.group.outage_budget * 2 + Duration::from_secs(6);
-        let mut plan = Plan {
+        let mut plan = DrillPlan {
             config,
             group: state.group,
             what,
@@ -155,7 +155,7 @@ impl<'a> Plan<'a> {
         also: &[&GroupState],
         host: &agent::PrimaryInfo,
     ) -> String {
-        let Plan {
+        let DrillPlan {
             config,
             group,
             primary,
@@ -345,7 +345,7 @@ fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result {
     let verdict = assess(snapshot);
     let Some(assessment) = verdict
         .group(&facts.group.name)
-        .filter(|group| group.grade() > Grade::Protected)
+        .filter(|group| group.grade() > Protection::Protected)
     else {
         return Ok(());
     };

@@ -7,13 +7,14 @@ mod faults;
 mod model;
 
 use crate::setup::data::plan_migration;
-use crate::setup::rollout::Rollout;
+use crate::setup::rollout::Deployment;
 use crate::{replace_peer, volume};
 use clap::Parser;
 use faults::{Fault, Simulation};
 use hotspare_cluster::procedure::Condition;
 use hotspare_cluster::volume_config;
 use hotspare_config::Group;
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_remote::Facts;
 use hotspare_ui::args::{Args, Command};
@@ -155,7 +156,7 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
                 migration = Some(plan_migration(cluster, data, &text, "alpha", &facts)?);
             }
             let candidates = vec!["alpha".into(), "beta".into()];
-            Rollout {
+            Deployment {
                 text,
                 facts,
                 candidates,
@@ -256,7 +257,7 @@ fn interrupt_every_step(faults: &[Fault]) {
         for fault in (0..undisturbed.steps.get())
             .flat_map(|step| faults.iter().map(move |fault| (step, *fault)))
         {
-            eprintln!("--- {}: {}: {fault:?}", case.node, case.command);
+            say_error!("--- {}: {}: {fault:?}", case.node, case.command);
             let mut cluster = initial.clone();
             cluster.fault = Some(fault);
             let result = run(&cluster, case.node, command);
@@ -347,7 +348,7 @@ fn an_interrupted_reversal_is_shown_and_loses_no_write() {
                 Fault::Reboot("alpha", false),
                 Fault::Reboot("beta", false),
             ] {
-                eprintln!("--- {}: {}: {step} {fault:?}", case.node, case.command);
+                say_error!("--- {}: {}: {step} {fault:?}", case.node, case.command);
                 let mut cluster = initial.clone();
                 cluster.fault = Some((step, fault));
                 run(&cluster, case.node, command).unwrap_err();

@@ -169,7 +169,7 @@ fn create(
         .cloned()
         .collect();
     let database = args.database.clone();
-    let rollout = rollout::Rollout {
+    let rollout = rollout::Deployment {
         text,
         facts: all,
         candidates: plan.candidates,

@@ -102,7 +102,7 @@ struct Target {
 }
 
 /// The most advanced configuration in the cluster, with its nodes locked.
-struct Cluster {
+struct LockedVoters {
     text: String,
     config: Config,
     rollout: Rollout,
@@ -126,7 +126,7 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
         );
     }
 
-    let mut cluster = Cluster::lock(active::text())?;
+    let mut cluster = LockedVoters::lock(active::text())?;
     let mut target = Target::resolve(&cluster, destinations)?;
     cluster.preflight(&target)?;
     if cluster.is_finished(&target) {
@@ -193,7 +193,7 @@ fn explain_lost(config: &Config, lost: &str) -> String {
 
 impl Target {
     /// Maps node names and ssh destinations to nodes, and inspects the machines that are not in the cluster yet.
-    fn resolve(cluster: &Cluster, arguments: &[String]) -> Result<Target> {
+    fn resolve(cluster: &LockedVoters, arguments: &[String]) -> Result<Target> {
         let config = &cluster.config;
         let (devices, destinations): (Vec<&String>, Vec<&String>) =
             arguments.iter().partition(|it| it.starts_with('/'));
@@ -319,9 +319,9 @@ impl Target {
     }
 }
 
-impl Cluster {
+impl LockedVoters {
     /// Locks the nodes of `text`, and follows them to the most advanced configuration.
-    fn lock(mut text: String) -> Result<Cluster> {
+    fn lock(mut text: String) -> Result<LockedVoters> {
         loop {
             let config = parse(&text)?;
             let rollout = Rollout::begin(&config)?;
@@ -356,7 +356,7 @@ impl Cluster {
                     help = "Run this first: hotspare config sync"
                 );
             }
-            return Ok(Cluster {
+            return Ok(LockedVoters {
                 text,
                 config,
                 rollout,
@@ -520,7 +520,7 @@ impl Cluster {
     }
 
     /// Applies the next configuration on the way to `target`.
-    fn step(mut self, target: &Target) -> Result<Cluster> {
+    fn step(mut self, target: &Target) -> Result<LockedVoters> {
         let next = match self.config.unfinished_voter_change() {
             Some(change) if target.cancels(change) => {
                 cancel(document(&self.text)?, &self.config, change)
@@ -552,7 +552,7 @@ impl Cluster {
             }
         }
 
-        let after = Cluster {
+        let after = LockedVoters {
             text: next,
             config,
             rollout,
@@ -593,9 +593,9 @@ impl Cluster {
             }
         }
 
-        let Cluster { text, rollout, .. } = after;
+        let LockedVoters { text, rollout, .. } = after;
         drop(rollout);
-        let cluster = Cluster::lock(text)?;
+        let cluster = LockedVoters::lock(text)?;
         ensure!(
             cluster.is_uniform(),
             No,

@@ -10,7 +10,7 @@ mod versions;
 
 use super::group::{self, GroupState};
 use super::snapshot::Snapshot;
-use super::verdict::{Assessment, Finding, Grade, Problem, Verdict};
+use super::verdict::{Assessment, Diagnosis, DiagnosisKind, Protection, Verdict};
 use crate::explanation::Explanation;
 use hotspare_config::PATH;
 use hotspare_core::NodeId;
@@ -74,7 +74,7 @@ pub fn without_configuration(error: &str) -> Verdict<'static> {
 }
 
 /// Explains why this node knows none of the groups with a service.
-fn unknown_state(snapshot: &Snapshot) -> Finding {
+fn unknown_state(snapshot: &Snapshot) -> Diagnosis {
     let me = &snapshot.me;
     let cause = if snapshot.is_between_lists() {
         "the voters are changing, and "
@@ -95,7 +95,7 @@ fn assess_group<'a>(
     snapshot: &Snapshot,
     state: GroupState<'a>,
     outlook: Option<&Outlook>,
-    local_faults: &[Finding],
+    local_faults: &[Diagnosis],
 ) -> Assessment<'a> {
     let config = &snapshot.config;
     let (successors, mut findings) = match (&state.cut_off, state.primary().zip(outlook)) {
@@ -134,7 +134,7 @@ fn assess_group<'a>(
 
     if let Some(paused) = findings
         .iter_mut()
-        .find(|finding| finding.cause == Problem::Paused)
+        .find(|finding| finding.cause == DiagnosisKind::Paused)
         && let Some(choice) = outage::replica_choice(snapshot)
     {
         paused.actions = vec![choice];
@@ -144,7 +144,7 @@ fn assess_group<'a>(
     for finding in &mut findings {
         let lacks_votes = matches!(
             finding.cause,
-            Problem::CutOff | Problem::QuorumAtRisk | Problem::NoMajority
+            DiagnosisKind::CutOff | DiagnosisKind::QuorumAtRisk | DiagnosisKind::NoMajority
         );
         if lacks_votes && !mismatched.is_empty() {
             finding
@@ -156,7 +156,7 @@ fn assess_group<'a>(
 
     findings.extend(local_faults.iter().map(|fault| {
         let text = format!("{}, but {} has a problem", state.runs_on(), snapshot.me);
-        Finding {
+        Diagnosis {
             text,
             reasons: vec![fault.text.clone().into()],
             ..fault.clone()
@@ -172,14 +172,14 @@ fn assess_group<'a>(
         is_manual: config.is_manual_pair(),
     };
     assert!(
-        assessment.grade() > Grade::Protected || !assessment.successors.is_empty(),
+        assessment.grade() > Protection::Protected || !assessment.successors.is_empty(),
         "OK needs a successor"
     );
     assessment
 }
 
 /// Returns the advice of the candidates and the health of the voters, which leave every standby able to take over.
-fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Finding> {
+fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Diagnosis> {
     let runs = state.runs_on();
     let mut findings = Vec::new();
     for node in &state.candidates {
@@ -233,7 +233,7 @@ pub fn missing_arbiter(snapshot: &Snapshot) -> Option<String> {
 }
 
 /// Reports that the snapshot lacks the configuration on which a failover would depend.
-pub fn unknown_config(snapshot: &Snapshot) -> Option<Finding> {
+pub fn unknown_config(snapshot: &Snapshot) -> Option<Diagnosis> {
     let me = &snapshot.me;
     snapshot.is_config_unknown.then(|| {
         let action = format!("on {me}, run `hotspare apply`, or undo the edit");
@@ -248,7 +248,7 @@ pub fn unknown_config(snapshot: &Snapshot) -> Option<Finding> {
 }
 
 /// Returns the faults whose details only this node knows. The other nodes see their effects.
-fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
+fn local_faults(snapshot: &Snapshot) -> Vec<Diagnosis> {
     let Snapshot { config, me, .. } = snapshot;
     let fences = snapshot
         .leased
@@ -267,14 +267,15 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
     let daemons = missing_lease_client(snapshot)
         .into_iter()
         .chain(missing_arbiter(snapshot));
-    let faults = fences.chain(daemons.map(|text| Finding::new(Problem::DaemonMissing, text)));
+    let faults =
+        fences.chain(daemons.map(|text| Diagnosis::new(DiagnosisKind::DaemonMissing, text)));
 
     let duplicates = snapshot
         .voter()
         .into_iter()
         .flat_map(|status| &status.duplicates);
     let duplicates = duplicates.map(|it| {
-        Finding::new(Problem::DuplicateNode, it.to_string())
+        Diagnosis::new(DiagnosisKind::DuplicateNode, it.to_string())
             .on(&it.node)
             .advise([format!("power off the machine at {}", it.refused)])
     });
@@ -287,23 +288,23 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
 }
 
 /// Returns the general findings that leave the grade alone.
-fn notes(snapshot: &Snapshot) -> Vec<Finding> {
+fn notes(snapshot: &Snapshot) -> Vec<Diagnosis> {
     let Snapshot {
         config,
         details,
         me,
         ..
     } = snapshot;
-    let mut notes: Vec<Finding> = details
+    let mut notes: Vec<Diagnosis> = details
         .pending
         .iter()
-        .map(|text| Finding::new(Problem::Pending, text))
+        .map(|text| Diagnosis::new(DiagnosisKind::Pending, text))
         .collect();
     notes.extend(
         details
             .unfinished
             .iter()
-            .map(|text| Finding::new(Problem::Warning, text)),
+            .map(|text| Diagnosis::new(DiagnosisKind::Warning, text)),
     );
 
     for disk in config.quorum_disks_of(me) {
@@ -317,7 +318,7 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
 
     // The wait is brief: it ends when the replica answers or leaves the in-sync set, which is a fault of its own.
     for (_, text) in snapshot.blocked_writes() {
-        notes.push(Finding::new(Problem::WritesWaiting, text));
+        notes.push(Diagnosis::new(DiagnosisKind::WritesWaiting, text));
     }
 
     if let Some((forced, action)) = config
@@ -353,7 +354,7 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
         }
         error => format!("cannot query hotspare-heartbeat, so links are not shown: {error}"),
     });
-    notes.extend(links.map(|text| Finding::new(Problem::LinksUnknown, text)));
+    notes.extend(links.map(|text| Diagnosis::new(DiagnosisKind::LinksUnknown, text)));
     notes
 }
 

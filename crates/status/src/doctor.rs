@@ -1,12 +1,14 @@
 //! The verdict as findings of `hotspare doctor`.
 
 use crate::assessment::advice;
-use crate::verdict::{self, Problem, Verdict};
+use crate::verdict::{self, DiagnosisKind, Verdict};
 use hotspare_checks::Report;
 
 /// Adds each group's verdict. Outages and faults that hide behind running nodes are bad; a missing node is a warning.
 pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
-    use Problem::{AddressConflict, FenceDevice, NoMajority, QuorumAtRisk, Starting, TooFewVoters};
+    use DiagnosisKind::{
+        AddressConflict, FenceDevice, NoMajority, QuorumAtRisk, Starting, TooFewVoters,
+    };
     for fault in verdict.ungrouped_faults() {
         report.warn("status", &fault.text);
     }
@@ -26,7 +28,7 @@ pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
         match group.faults().next() {
             None => report.passed("status", text),
             Some(_) if is_hidden => report.bad("status", text),
-            Some(worst) if worst.grade == verdict::Grade::Down && worst.cause != Starting => {
+            Some(worst) if worst.grade == verdict::Protection::Down && worst.cause != Starting => {
                 report.bad("status", text)
             }
             Some(_) => report.warn("status", text),

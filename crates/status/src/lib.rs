@@ -3,10 +3,10 @@
 #[macro_use]
 extern crate hotspare_daemon;
 
-/// Builds a [`verdict::Finding`] from the name of a [`verdict::Problem`] and a formatted headline.
+/// Builds a [`verdict::Diagnosis`] from the name of a [`verdict::DiagnosisKind`] and a formatted headline.
 macro_rules! finding {
     ($cause:ident, $($text:tt)+) => {
-        $crate::verdict::Finding::new($crate::verdict::Problem::$cause, format!($($text)+))
+        $crate::verdict::Diagnosis::new($crate::verdict::DiagnosisKind::$cause, format!($($text)+))
     };
 }
 

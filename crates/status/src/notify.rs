@@ -9,7 +9,7 @@ mod queue;
 use crate::assessment::assess;
 use crate::group::GroupState;
 use crate::snapshot::Snapshot;
-use crate::verdict::{Assessment, Finding, Grade};
+use crate::verdict::{Assessment, Diagnosis, Protection};
 use hotspare_config::Config;
 use hotspare_core::Timestamp;
 use hotspare_daemon::clock;
@@ -35,17 +35,22 @@ struct Transition {
 /// The last notified state of a group, and the grade that is currently observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct GroupWatch {
-    grade: Grade,
+    grade: Protection,
     primary: String,
-    observed: Option<(Grade, Timestamp)>,
+    observed: Option<(Protection, Timestamp)>,
     /// The worst grade since one last persisted, and the beginning of that period.
-    unsettled: Option<(Grade, Timestamp)>,
+    unsettled: Option<(Protection, Timestamp)>,
     /// Whether this node sent the open alert.
     alert_sent: bool,
 }
 
 impl GroupWatch {
-    fn poll(&mut self, now: Timestamp, grade: Grade, primary: Option<&str>) -> Vec<Transition> {
+    fn poll(
+        &mut self,
+        now: Timestamp,
+        grade: Protection,
+        primary: Option<&str>,
+    ) -> Vec<Transition> {
         let mut transitions = Vec::new();
         if let Some(primary) = primary.filter(|primary| *primary != self.primary) {
             let from = std::mem::replace(&mut self.primary, primary.to_owned());
@@ -104,9 +109,9 @@ impl GroupWatch {
         let mut words = line.split(' ');
         GroupWatch {
             grade: match words.next().unwrap_or_default() {
-                "1" => Grade::Unprotected,
-                "2" => Grade::Down,
-                _ => Grade::Protected,
+                "1" => Protection::Unprotected,
+                "2" => Protection::Down,
+                _ => Protection::Protected,
             },
             alert_sent: words.next() == Some("1"),
             primary: words.next().unwrap_or_default().into(),
@@ -116,11 +121,11 @@ impl GroupWatch {
 }
 
 /// Returns the event that announces a new grade.
-pub fn event_for(grade: Grade) -> &'static str {
+pub fn event_for(grade: Protection) -> &'static str {
     match grade {
-        Grade::Protected => "back",
-        Grade::Unprotected => "degraded",
-        Grade::Down => "down",
+        Protection::Protected => "back",
+        Protection::Unprotected => "degraded",
+        Protection::Down => "down",
     }
 }
 
@@ -160,7 +165,7 @@ pub fn notify(args: &Notify) -> Result<Exit> {
 pub struct Subject {
     /// Empty for this node in a cluster that has only locks.
     group: String,
-    pub grade: Grade,
+    pub grade: Protection,
     primary: Option<String>,
     text: String,
     /// Whether this node sends the alerts.
@@ -173,7 +178,7 @@ pub fn subjects(snapshot: &Snapshot) -> Vec<Subject> {
     let verdict = assess(snapshot);
     // A node that knows none of the services leaves them to the others.
     if verdict.groups.is_empty() && verdict.unknown().is_none() {
-        let faults: Vec<String> = verdict.ungrouped_faults().map(Finding::note).collect();
+        let faults: Vec<String> = verdict.ungrouped_faults().map(Diagnosis::note).collect();
         let text = match faults.is_empty() {
             true => format!("OK {me} has no problem"),
             false => format!(
@@ -293,23 +298,26 @@ mod tests {
                 .join(", ")
         };
         assert_eq!(
-            poll(0, Grade::Protected, Some("alpha")),
+            poll(0, Protection::Protected, Some("alpha")),
             "",
             "nothing was known before"
         );
-        assert_eq!(poll(1, Grade::Down, None), "");
-        assert_eq!(poll(3, Grade::Unprotected, Some("beta")), "moved alpha");
-        assert_eq!(poll(12, Grade::Unprotected, Some("beta")), "");
-        assert_eq!(poll(13, Grade::Unprotected, Some("beta")), "degraded ");
-        assert_eq!(poll(40, Grade::Unprotected, Some("beta")), "");
-        assert_eq!(poll(41, Grade::Down, None), "");
-        assert_eq!(poll(51, Grade::Down, None), "down ");
+        assert_eq!(poll(1, Protection::Down, None), "");
         assert_eq!(
-            poll(52, Grade::Protected, Some("beta")),
+            poll(3, Protection::Unprotected, Some("beta")),
+            "moved alpha"
+        );
+        assert_eq!(poll(12, Protection::Unprotected, Some("beta")), "");
+        assert_eq!(poll(13, Protection::Unprotected, Some("beta")), "degraded ");
+        assert_eq!(poll(40, Protection::Unprotected, Some("beta")), "");
+        assert_eq!(poll(41, Protection::Down, None), "");
+        assert_eq!(poll(51, Protection::Down, None), "down ");
+        assert_eq!(
+            poll(52, Protection::Protected, Some("beta")),
             "",
             "it has not moved"
         );
-        assert_eq!(poll(62, Grade::Protected, Some("beta")), "back ");
+        assert_eq!(poll(62, Protection::Protected, Some("beta")), "back ");
         assert_eq!(
             GroupWatch::parse(&watched.serialize()).serialize(),
             "0 0 beta"
@@ -327,9 +335,9 @@ mod tests {
         let mut watched = GroupWatch::default();
         let events = (0..200).filter_map(|second| {
             let grade = if second < 150 && second % 6 == 5 {
-                Grade::Down
+                Protection::Down
             } else {
-                Grade::Protected
+                Protection::Protected
             };
             Some((second, watched.poll(at(second), grade, None).pop()?.event))
         });

@@ -9,7 +9,7 @@ mod simulation;
 use super::assessment::assess;
 use super::forecast::predict;
 use super::snapshot::{Details, Snapshot};
-use super::verdict::{Grade, Problem};
+use super::verdict::{DiagnosisKind, Protection};
 use crate::views::{check, json, screen};
 use crate::{doctor, metrics, notify};
 use hotspare_checks::Report;
@@ -233,7 +233,7 @@ fn faults_outside_any_group_reach_every_renderer() {
     let mut locks = cluster(&format!(
         "{nodes}\ngroup \"lock\" {{ candidates \"alpha\" \"beta\"; }}\n"
     ));
-    assert_eq!(assess(&locks).grade(), Grade::Protected);
+    assert_eq!(assess(&locks).grade(), Protection::Protected);
     locks.arbiter = Err(absent());
     for (snapshot, word, status, words) in [
         (joining, "UNKNOWN", 3, "the voters are changing"),
@@ -246,7 +246,7 @@ fn faults_outside_any_group_reach_every_renderer() {
             text.starts_with(word) && text.matches(words).count() == 1,
             "{text}"
         );
-        assert_eq!(verdict.grade(), Grade::Unprotected);
+        assert_eq!(verdict.grade(), Protection::Unprotected);
         assert!(screen::render_faults(&verdict, false).contains(words));
         let (exit, line) = check::render(&verdict);
         assert!(exit as usize == status && line.contains(words), "{line}");
@@ -258,11 +258,12 @@ fn faults_outside_any_group_reach_every_renderer() {
         let mut checks = Report::default();
         doctor::report_verdict(&verdict, &snapshot.me, &mut checks);
         assert!(
-            checks.0[0].grade == hotspare_checks::Grade::Warn && checks.0[0].text.contains(words)
+            checks.0[0].grade == hotspare_checks::Grade::Warn
+                && checks.0[0].text.contains(words)
         );
         let alerts = notify::subjects(&snapshot)
             .into_iter()
-            .filter(|it| it.is_sender && it.grade == Grade::Unprotected);
+            .filter(|it| it.is_sender && it.grade == Protection::Unprotected);
         assert_eq!(alerts.count(), usize::from(word == "DEGRADED"));
     }
 }
@@ -326,15 +327,15 @@ OK       default runs on alpha, and beta can take over
 last takeover  00:00:40 beta -> alpha, units started within 0.9 s
 ";
     assert_eq!(render(&snapshot), expected);
-    assert_eq!(assess(&cluster(PAIR)).grade(), Grade::Protected);
+    assert_eq!(assess(&cluster(PAIR)).grade(), Protection::Protected);
 }
 
 #[test]
 fn only_an_older_release_is_ok_without_its_reasons() {
     for (candidate, name) in ["alpha", "beta"].into_iter().enumerate() {
         for (version, expected) in [
-            (Some("0.4.0"), Grade::Unprotected),
-            (None, Grade::Protected),
+            (Some("0.4.0"), Protection::Unprotected),
+            (None, Protection::Protected),
         ] {
             let mut snapshot = healthy();
             snapshot
@@ -360,7 +361,7 @@ fn only_an_older_release_is_ok_without_its_reasons() {
             local_group(&mut snapshot).candidates = vec![line];
             assert_eq!(
                 assess(&snapshot).grade(),
-                Grade::Protected,
+                Protection::Protected,
                 "{name} with {version:?}"
             );
         }

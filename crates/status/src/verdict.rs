@@ -9,19 +9,19 @@ use serde::Serialize;
 /// The severity of a finding. The discriminant is the value of the metric.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Grade {
+pub enum Protection {
     #[default]
     Protected = 0,
     Unprotected = 1,
     Down = 2,
 }
 
-impl Grade {
+impl Protection {
     pub fn exit(self) -> Exit {
         match self {
-            Grade::Protected => Exit::Done,
-            Grade::Unprotected => Exit::No,
-            Grade::Down => Exit::Down,
+            Protection::Protected => Exit::Done,
+            Protection::Unprotected => Exit::No,
+            Protection::Down => Exit::Down,
         }
     }
 }
@@ -31,17 +31,17 @@ macro_rules! problems {
         /// The machine-readable cause of a finding, as listed in docs/status.md.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
         #[serde(rename_all = "kebab-case")]
-        pub enum Problem {
+        pub enum DiagnosisKind {
             $($($name,)*)*
         }
 
-        impl Problem {
+        impl DiagnosisKind {
             #[cfg(test)]
-            pub const ALL: &[Problem] = &[$($(Problem::$name,)*)*];
+            pub const ALL: &[DiagnosisKind] = &[$($(DiagnosisKind::$name,)*)*];
 
-            fn grade(self) -> Grade {
+            fn grade(self) -> Protection {
                 match self {
-                    $($(Problem::$name)|* => Grade::$grade,)*
+                    $($(DiagnosisKind::$name)|* => Protection::$grade,)*
                 }
             }
         }
@@ -60,9 +60,9 @@ problems! {
 
 /// One thing that is wrong or worth knowing.
 #[derive(Clone, Debug, Serialize)]
-pub struct Finding {
-    pub cause: Problem,
-    pub grade: Grade,
+pub struct Diagnosis {
+    pub cause: DiagnosisKind,
+    pub grade: Protection,
     /// The node that has or observes the problem.
     pub node: Option<String>,
     /// The cause that this node has reported, if that is the source of the finding.
@@ -76,9 +76,9 @@ pub struct Finding {
     pub actions: Vec<String>,
 }
 
-impl Finding {
-    pub fn new(cause: Problem, text: impl Into<String>) -> Finding {
-        Finding {
+impl Diagnosis {
+    pub fn new(cause: DiagnosisKind, text: impl Into<String>) -> Diagnosis {
+        Diagnosis {
             cause,
             grade: cause.grade(),
             node: None,
@@ -90,26 +90,29 @@ impl Finding {
         }
     }
 
-    pub fn on(self, node: &str) -> Finding {
-        Finding {
+    pub fn on(self, node: &str) -> Diagnosis {
+        Diagnosis {
             node: Some(node.into()),
             ..self
         }
     }
 
-    pub fn because(mut self, reasons: impl IntoIterator<Item = impl Into<Explanation>>) -> Finding {
+    pub fn because(
+        mut self,
+        reasons: impl IntoIterator<Item = impl Into<Explanation>>,
+    ) -> Diagnosis {
         self.reasons
             .extend(reasons.into_iter().map(Into::<Explanation>::into));
         self
     }
 
-    pub fn advise(mut self, actions: impl IntoIterator<Item = String>) -> Finding {
+    pub fn advise(mut self, actions: impl IntoIterator<Item = String>) -> Diagnosis {
         self.actions.extend(actions);
         self
     }
 
     /// Adds pairs of a reason and its action.
-    pub fn explain(mut self, pairs: impl IntoIterator<Item = (Explanation, String)>) -> Finding {
+    pub fn explain(mut self, pairs: impl IntoIterator<Item = (Explanation, String)>) -> Diagnosis {
         for (reason, action) in pairs {
             self.reasons.push(reason);
             self.actions.push(action);
@@ -120,11 +123,11 @@ impl Finding {
     /// Formats the finding as a line below the node table.
     pub fn note(&self) -> String {
         let label = match self.cause {
-            Problem::Pending => "pending  ",
-            Problem::Override => "override ",
-            Problem::Warning => "warning  ",
-            Problem::FenceDevice => "DEGRADED ",
-            Problem::StateUnknown => "UNKNOWN  ",
+            DiagnosisKind::Pending => "pending  ",
+            DiagnosisKind::Override => "override ",
+            DiagnosisKind::Warning => "warning  ",
+            DiagnosisKind::FenceDevice => "DEGRADED ",
+            DiagnosisKind::StateUnknown => "UNKNOWN  ",
             _ => "",
         };
         format!("{label}{}", self.text)
@@ -138,7 +141,7 @@ pub struct Assessment<'a> {
     /// The standbys for which there is evidence that they would take over now.
     pub successors: Vec<String>,
     /// The most severe finding comes first.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<Diagnosis>,
     /// The successors take over only when an operator asks them to.
     pub is_manual: bool,
 }
@@ -149,25 +152,27 @@ impl Assessment<'_> {
     }
 
     /// Returns the findings that keep the group from being OK.
-    pub fn faults(&self) -> impl Iterator<Item = &Finding> {
+    pub fn faults(&self) -> impl Iterator<Item = &Diagnosis> {
         self.findings
             .iter()
-            .filter(|finding| finding.grade > Grade::Protected)
+            .filter(|finding| finding.grade > Protection::Protected)
     }
 
-    pub fn grade(&self) -> Grade {
+    pub fn grade(&self) -> Protection {
         self.faults()
             .next()
-            .map_or(Grade::Protected, |worst| worst.grade)
+            .map_or(Protection::Protected, |worst| worst.grade)
     }
 
     /// Returns whether the group has faults, and other nodes may see none of them.
     pub fn has_only_local_faults(&self) -> bool {
-        self.grade() > Grade::Protected
+        self.grade() > Protection::Protected
             && self.faults().all(|fault| {
                 matches!(
                     fault.cause,
-                    Problem::DaemonMissing | Problem::DuplicateNode | Problem::ConfigUnknown
+                    DiagnosisKind::DaemonMissing
+                        | DiagnosisKind::DuplicateNode
+                        | DiagnosisKind::ConfigUnknown
                 )
             })
     }
@@ -175,9 +180,9 @@ impl Assessment<'_> {
     pub fn word(&self) -> &'static str {
         match self.faults().next().map(|worst| (worst.cause, worst.grade)) {
             None => "OK",
-            Some((Problem::CutOff, _)) => "CUT OFF",
-            Some((Problem::Paused, _)) => "PAUSED",
-            Some((_, Grade::Down)) => "DOWN",
+            Some((DiagnosisKind::CutOff, _)) => "CUT OFF",
+            Some((DiagnosisKind::Paused, _)) => "PAUSED",
+            Some((_, Protection::Down)) => "DOWN",
             Some(_) => "DEGRADED",
         }
     }
@@ -239,32 +244,32 @@ impl Assessment<'_> {
 pub struct Verdict<'a> {
     pub groups: Vec<Assessment<'a>>,
     /// The findings that belong to no single group. Each group also lists those that are faults.
-    pub general: Vec<Finding>,
+    pub general: Vec<Diagnosis>,
 }
 
 impl Verdict<'_> {
-    pub fn grade(&self) -> Grade {
+    pub fn grade(&self) -> Protection {
         let general = self.general.iter().map(|finding| finding.grade);
         self.groups
             .iter()
             .map(Assessment::grade)
             .chain(general)
             .max()
-            .unwrap_or(Grade::Protected)
+            .unwrap_or(Protection::Protected)
     }
 
     /// Returns the faults that no group lists, because this node knows no group with a service.
-    pub fn ungrouped_faults(&self) -> impl Iterator<Item = &Finding> {
+    pub fn ungrouped_faults(&self) -> impl Iterator<Item = &Diagnosis> {
         self.general
             .iter()
-            .filter(|finding| finding.grade > Grade::Protected && self.groups.is_empty())
+            .filter(|finding| finding.grade > Protection::Protected && self.groups.is_empty())
     }
 
     /// Returns the finding that this node cannot assess any of the cluster's services.
-    pub fn unknown(&self) -> Option<&Finding> {
+    pub fn unknown(&self) -> Option<&Diagnosis> {
         self.general
             .iter()
-            .find(|finding| finding.cause == Problem::StateUnknown)
+            .find(|finding| finding.cause == DiagnosisKind::StateUnknown)
     }
 
     pub fn group(&self, name: &str) -> Option<&Assessment<'_>> {
@@ -278,8 +283,8 @@ impl Verdict<'_> {
             .iter()
             .chain(self.groups.iter().flat_map(|group| &group.findings));
         unique(
-            all.filter(|finding| finding.cause == Problem::Warning)
-                .map(Finding::note),
+            all.filter(|finding| finding.cause == DiagnosisKind::Warning)
+                .map(Diagnosis::note),
         )
     }
 
@@ -289,15 +294,15 @@ impl Verdict<'_> {
     }
 
     /// Returns the notes for the findings that `is_chosen` accepts.
-    pub fn notes_where(&self, is_chosen: impl Fn(&Finding) -> bool) -> Vec<String> {
+    pub fn notes_where(&self, is_chosen: impl Fn(&Diagnosis) -> bool) -> Vec<String> {
         let of_groups = self.groups.iter().flat_map(|group| &group.findings);
-        let warnings = of_groups.filter(|finding| finding.grade == Grade::Protected);
+        let warnings = of_groups.filter(|finding| finding.grade == Protection::Protected);
         unique(
             self.general
                 .iter()
                 .chain(warnings)
                 .filter(|it| is_chosen(it))
-                .map(Finding::note),
+                .map(Diagnosis::note),
         )
     }
 }

@@ -13,7 +13,7 @@ pub use watch::watch;
 
 use crate::assessment::{assess, missing_lease_client, without_configuration};
 use crate::snapshot::{Snapshot, query_lease_client};
-use crate::verdict::Grade;
+use crate::verdict::Protection;
 use hotspare_daemon::print;
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_ipc::NodeStatus;
@@ -139,7 +139,7 @@ struct StatusJson<'a, Reply> {
     answers: &'a [Value],
     notes: &'a [String],
     /// The worst grade of all findings.
-    grade: Grade,
+    grade: Protection,
 }
 
 fn print_json(document: &StatusJson<NodeStatus>) -> Result {

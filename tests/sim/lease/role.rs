@@ -5,7 +5,7 @@ use crate::cluster::{SimEvent, World};
 use crate::node::{Gate, ms};
 use crate::seeded::{ModelFault, is_seeded};
 use crate::systemd::{Kind, Mode, State, Unit, UnitAction};
-use hotspare_core::lease::{GateOutcome, Input, PhaseName, Request, Verdict};
+use hotspare_core::lease::{GateOutcome, Input, PhaseName, Request, RequestOutcome};
 use hotspare_core::{Incarnation, Timetable};
 
 /// A scheduled step of a unit. It is cancelled if the unit restarts or the power fails.
@@ -448,14 +448,14 @@ impl World {
     }
 
     /// leased answered a request; a gate may have waited for it.
-    pub fn answered(&mut self, node: usize, group: usize, request: u64, verdict: Verdict) {
+    pub fn answered(&mut self, node: usize, group: usize, request: u64, verdict: RequestOutcome) {
         let part = &mut self.nodes[node].parts[group];
         if part.shell.waiting != Some(request) {
             return;
         }
         part.shell.waiting = None;
         match (verdict, part.page) {
-            (Verdict::Held(_), Some(page)) if page.held => {
+            (RequestOutcome::Held(_), Some(page)) if page.held => {
                 let incarnation_id = page.value.incarnation;
                 (part.shell.attached, part.shell.gone, part.take) = (true, None, false);
                 self.lease(node, group, Input::Claimed(incarnation_id));

@@ -8,7 +8,7 @@ use super::donor::UPGRADE_MARKERS;
 use super::instance::{BINARY_LOG, Instance};
 use super::{ORIGIN, Origin, pipe};
 use crate::adapter::LOCAL_TIMEOUT;
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::data_directory::ensure_space;
 use crate::{error, process};
 use hotspare_os::prelude::*;
@@ -29,7 +29,7 @@ const UNRECOVERED: &str = "hotspare.unrecovered";
 
 pub fn clone(
     instance: &Instance,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     primary: &Peer,
     link: IpAddr,
     progress: &mut dyn FnMut(u8),
@@ -88,7 +88,7 @@ pub fn clone(
 /// Asks for the backup, and waits for the primary's connection. Clients of the stopped server connect too.
 fn request(
     instance: &Instance,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     primary: &Peer,
     link: IpAddr,
     session: &mut Client,

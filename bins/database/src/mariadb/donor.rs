@@ -4,7 +4,7 @@ use super::channel::{HANDSHAKE_TIMEOUT, Kind, MESSAGE_MAX, Sender};
 use super::client::Client;
 use super::instance::Instance;
 use super::pipe;
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::error;
 use hotspare_os::prelude::*;
 use hotspare_os::process::{one_line, text};
@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 /// Without this file, `mariadb-upgrade` checks every table at the next start. MariaDB 11 has renamed it.
 pub const UPGRADE_MARKERS: [&str; 2] = ["mariadb_upgrade_info", "mysql_upgrade_info"];
 
-pub fn send(instance: &Instance, cluster: &Cluster, standby: &Peer) -> Result {
+pub fn send(instance: &Instance, cluster: &GroupClient, standby: &Peer) -> Result {
     let port = instance.port()?;
     let connect = |link: IpAddr| {
         let socket =

@@ -7,7 +7,7 @@ use super::client::{REMOTE_TIMEOUT, SELECT_STAMP, Values};
 use super::gtid::Position;
 use super::instance::password;
 use super::{Mariadb, Origin, applied, saved};
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use hotspare_os::prelude::*;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -61,7 +61,11 @@ impl Mariadb {
     /// Returns a link on which `primary` is writable and has recorded itself alone. Its latest stamp shows that, because
     /// only such a primary writes stamps that are not replicated. This node's logs are then no longer needed.
     /// Also returns the primary's position and stamp.
-    pub(super) fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<(IpAddr, Values)> {
+    pub(super) fn find_link(
+        &self,
+        cluster: &GroupClient,
+        primary: &Peer,
+    ) -> Result<(IpAddr, Values)> {
         let credentials = self.instance.credentials(cluster, primary)?;
         let sql = format!(
             "SELECT @@read_only AS read_only, CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied; \
@@ -82,7 +86,7 @@ impl Mariadb {
         Ok((link, state))
     }
 
-    pub(super) fn replicate_from(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+    pub(super) fn replicate_from(&mut self, cluster: &GroupClient, primary: &Peer) -> Result {
         let origin = self.origin()?;
         let is_recent = self
             .connected_at

@@ -3,7 +3,7 @@
 use super::client::{Client, LOCAL_OPTIONS, SESSION_OPTIONS};
 use super::options::{self, START_OPTIONS};
 use crate::adapter::{LOCAL_TIMEOUT, LOGIN_TIMEOUT};
-use crate::cluster::{Cluster, Peer, runtime_file};
+use crate::cluster::{GroupClient, Peer, runtime_file};
 use crate::data_directory::DataDirectory;
 use crate::error;
 use crate::process::{self, Owner};
@@ -174,7 +174,7 @@ impl Instance {
     }
 
     /// Writes the option file with which programs log in to `peer`, and returns its path.
-    pub fn credentials(&self, cluster: &Cluster, peer: &Peer) -> Result<PathBuf> {
+    pub fn credentials(&self, cluster: &GroupClient, peer: &Peer) -> Result<PathBuf> {
         let path = runtime_file(&cluster.group, "cnf");
         let text = format!(
             "[client]\nuser={}\npassword={}\n",

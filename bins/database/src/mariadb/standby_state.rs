@@ -5,11 +5,11 @@ use super::gtid::Position;
 use super::instance::{BINARY_LOG, Instance, log_number};
 use super::options::{self, SELECT_MISCONFIGURED};
 use crate::adapter::Connection;
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::watcher::Watcher;
 use hotspare_os::prelude::*;
 
-pub fn watch(instance: &Instance, cluster: &Cluster, peer: &Peer) -> Result<Watcher<Values>> {
+pub fn watch(instance: &Instance, cluster: &GroupClient, peer: &Peer) -> Result<Watcher<Values>> {
     let credentials = instance.credentials(cluster, peer)?;
     let instance = instance.clone();
     let connect = move |link| instance.remote(&credentials, link, REMOTE_TIMEOUT);

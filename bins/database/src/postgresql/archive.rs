@@ -6,7 +6,7 @@
 
 use super::{Postgresql, archiver, fields, literal, padding};
 use crate::adapter::finding;
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use hotspare_core::eligibility::Reason;
 use hotspare_os::files;
 use hotspare_os::prelude::*;
@@ -369,7 +369,7 @@ pub fn on_standby(server: &mut Postgresql) -> Result {
 /// Describes the hole that a switchover to `standby` would leave in the archive.
 pub fn handover_obstacle(
     server: &mut Postgresql,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     standby: &Peer,
 ) -> Result<Option<String>> {
     let mut waiting = with_status(server, "ready")?;

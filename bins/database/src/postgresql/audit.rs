@@ -2,7 +2,7 @@
 
 use super::{Postgresql, archive, array, consumers, inspect};
 use crate::adapter::{LOGIN_TIMEOUT, Role, finding, last_resort, notice};
-use crate::cluster::Cluster;
+use crate::cluster::GroupClient;
 use hotspare_core::eligibility::Reason;
 use hotspare_os::prelude::*;
 use std::io::{Read, Write};
@@ -22,7 +22,7 @@ const IS_FULL: &str = "count(*) >= current_setting('max_connections')::int \
     - coalesce(current_setting('reserved_connections', true)::int, 0) \
     FROM pg_stat_activity WHERE backend_type = 'client backend'";
 
-pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
+pub fn audit(server: &mut Postgresql, cluster: &GroupClient, role: Role) -> Result<Vec<Reason>> {
     let mut found = Vec::new();
     let locale = server.query(MISSING_LOCALE)?;
     if !locale.is_empty() {
@@ -99,7 +99,7 @@ fn remove_apply_delay(server: &mut Postgresql, role: Role) -> Result<Option<Reas
 }
 
 /// Reports the user's replicas and subscribers that PostgreSQL would take for a candidate.
-fn namesakes(server: &mut Postgresql, cluster: &Cluster) -> Result<Vec<Reason>> {
+fn namesakes(server: &mut Postgresql, cluster: &GroupClient) -> Result<Vec<Reason>> {
     let candidates = cluster
         .peers
         .iter()

@@ -5,7 +5,7 @@
 
 use super::{Postgresql, fields, number};
 use crate::adapter::{Role, finding, last_resort, notice};
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use hotspare_core::eligibility::Reason;
 use hotspare_os::prelude::*;
 
@@ -179,7 +179,7 @@ fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result {
 /// Mirrors the physical slots on a standby that is joining, and describes a slot that it still lacks.
 pub fn awaited_slot(
     server: &mut Postgresql,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     primary: &Peer,
 ) -> Result<Option<Reason>> {
     let awaited = |text| last_resort(Role::Detached, text);
@@ -217,7 +217,7 @@ pub fn awaited_slot(
 }
 
 /// Keeps the copies of slots on a standby that is catching up from retaining its WAL.
-pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result {
+pub fn advance_copies(server: &mut Postgresql, cluster: &GroupClient) -> Result {
     if server.holds(STREAMS)?
         && let Some(rows) = cluster
             .peers
@@ -232,7 +232,7 @@ pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result {
 /// Describes a slot whose consumer could not continue on `standby`.
 pub fn handover_obstacle(
     server: &mut Postgresql,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     standby: &Peer,
 ) -> Result<Option<String>> {
     let syncs = server.holds(SYNCS)?;
@@ -268,7 +268,7 @@ fn misplaced(slot: &Slot, on_primary: &[Slot]) -> Option<Reason> {
 
 pub fn on_standby(
     server: &mut Postgresql,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     primary: &Peer,
 ) -> Result<Vec<Reason>> {
     // The comparison of the settings reports a failed login.

@@ -3,7 +3,7 @@
 use super::instance::{Instance, PRIVATE};
 use super::{ORIGIN, Postgresql, consumers, fields, local_archive, number, parameters, repair};
 use crate::adapter::Settings;
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::settings::hidden;
 use hotspare_ipc::replica::Inspection;
 use hotspare_os::prelude::*;
@@ -29,7 +29,7 @@ pub fn publish(instance: &Instance, settings: &Settings) -> Result {
 /// Returns the primary's settings, unless it has just started or runs release 0.3.0.
 pub fn published(
     instance: &Instance,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     primary: &Peer,
 ) -> Result<Option<Settings>> {
     let read = format!(

@@ -2,7 +2,7 @@
 
 use super::conf;
 use crate::adapter::LOGIN_TIMEOUT;
-use crate::cluster::{Cluster, Peer, runtime_file};
+use crate::cluster::{GroupClient, Peer, runtime_file};
 use crate::data_directory::DataDirectory;
 use crate::process::{self, Owner};
 use crate::unit::Unit;
@@ -174,7 +174,12 @@ impl Instance {
 
     /// Returns a connection string for `primary`, which fails if that server is not writable. It names a file with the
     /// password.
-    pub fn conninfo(&self, cluster: &Cluster, primary: &Peer, links: &[IpAddr]) -> Result<String> {
+    pub fn conninfo(
+        &self,
+        cluster: &GroupClient,
+        primary: &Peer,
+        links: &[IpAddr],
+    ) -> Result<String> {
         let passfile = runtime_file(&cluster.group, "pgpass");
         let line = |peer: &Peer| format!("*:*:*:{}:{}\n", peer.account, peer.password);
         let passwords: String = cluster.peers.iter().map(line).collect();
@@ -206,12 +211,12 @@ impl Instance {
     }
 
     /// Runs SQL on the primary in a new session.
-    pub fn ask(&self, cluster: &Cluster, primary: &Peer, sql: &str) -> Result<String> {
+    pub fn ask(&self, cluster: &GroupClient, primary: &Peer, sql: &str) -> Result<String> {
         self.run_sql(&self.conninfo(cluster, primary, &primary.links)?, sql)
     }
 
     /// Runs SQL on a standby in a new session.
-    pub fn ask_standby(&self, cluster: &Cluster, standby: &Peer, sql: &str) -> Result<String> {
+    pub fn ask_standby(&self, cluster: &GroupClient, standby: &Peer, sql: &str) -> Result<String> {
         let target = format!(
             "{} target_session_attrs=standby",
             self.conninfo(cluster, standby, &standby.links)?
@@ -265,7 +270,7 @@ impl Instance {
 
     /// Admits the other candidates in pg_hba.conf, and returns whether it changed. A read-only file, as on NixOS, must
     /// have the rules already.
-    pub fn allow_replication(&self, cluster: &Cluster, path: &Path) -> Result<bool> {
+    pub fn allow_replication(&self, cluster: &GroupClient, path: &Path) -> Result<bool> {
         let _lock = self.lock()?;
         let links = cluster
             .peers

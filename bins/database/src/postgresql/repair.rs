@@ -2,7 +2,7 @@
 
 use super::instance::Instance;
 use super::{fields, inspect, number, slot};
-use crate::cluster::{Cluster, Peer};
+use crate::cluster::{GroupClient, Peer};
 use crate::data_directory::{ensure_space, rename};
 use crate::error;
 use crate::process::{self, parent};
@@ -19,7 +19,7 @@ pub const DATA: [&str; 3] = ["base", "global", "pg_xact"];
 const WAL_BYTES_MIN: u64 = 32 << 20;
 
 /// Returns the first link on which the primary would accept this node's replication connection.
-pub fn probe(instance: &mut Instance, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
+pub fn probe(instance: &mut Instance, cluster: &GroupClient, primary: &Peer) -> Result<IpAddr> {
     // No repair helps a server whose configuration is invalid.
     let is_configured = instance.directory().ensure_whole().is_ok()
         && instance.config.join("postgresql.conf").exists();
@@ -38,7 +38,7 @@ pub fn probe(instance: &mut Instance, cluster: &Cluster, primary: &Peer) -> Resu
     })
 }
 
-fn probe_links(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
+fn probe_links(instance: &Instance, cluster: &GroupClient, primary: &Peer) -> Result<IpAddr> {
     let is_free = format!(
         "SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'",
         slot(cluster.id)
@@ -67,7 +67,7 @@ fn linked_files(instance: &Instance) -> Result<Vec<(String, PathBuf)>> {
         .collect())
 }
 
-pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result {
+pub fn rewind(instance: &Instance, cluster: &GroupClient, primary: &Peer) -> Result {
     instance.directory().ensure_whole()?;
     let source = instance.conninfo(cluster, primary, &primary.links)?;
     // Before version 16, pg_rewind sees the new timeline only after a checkpoint.
@@ -110,7 +110,11 @@ struct External {
 }
 
 /// Returns the size of the primary's data directory, and the directories outside it.
-fn layout(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<(u64, Vec<External>)> {
+fn layout(
+    instance: &Instance,
+    cluster: &GroupClient,
+    primary: &Peer,
+) -> Result<(u64, Vec<External>)> {
     // A primary that release 0.3.0 has promoted tells only the size of the default tablespace.
     let tablespaces = "SELECT oid, CASE WHEN spcname = 'pg_default' OR pg_has_role('pg_read_all_stats', 'USAGE') \
         THEN pg_tablespace_size(oid) ELSE 0 END, pg_tablespace_location(oid) FROM pg_tablespace";
@@ -148,7 +152,7 @@ fn layout(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<(u64
 /// Copies the primary into new directories, and swaps the directories when the copy is complete.
 pub fn clone(
     instance: &Instance,
-    cluster: &Cluster,
+    cluster: &GroupClient,
     primary: &Peer,
     progress: &mut dyn FnMut(u8),
 ) -> Result {

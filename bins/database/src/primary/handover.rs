@@ -1,7 +1,7 @@
 //! Prepares a planned handover while the database still serves, so that the stop and the promotion are short.
 
 use crate::adapter::{Connection, Replication};
-use crate::cluster::Cluster;
+use crate::cluster::GroupClient;
 use crate::{error, select};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_os::prelude::*;
@@ -20,7 +20,7 @@ const CONSUMER_TIMEOUT: Duration = Duration::from_secs(10);
 pub type Standbys = Arc<Mutex<Replication>>;
 
 /// Answers the lease client's requests until the process ends.
-pub fn serve(cluster: &Cluster, standbys: &Standbys) {
+pub fn serve(cluster: &GroupClient, standbys: &Standbys) {
     loop {
         let mut client = Client::leased();
         let mut flushed = None;
@@ -48,7 +48,7 @@ pub fn serve(cluster: &Cluster, standbys: &Standbys) {
 }
 
 /// Waits until every standby could serve the other consumers of the log. A check that fails does not prevent a switchover.
-fn await_consumers(cluster: &Cluster, standbys: &Standbys) -> Result {
+fn await_consumers(cluster: &GroupClient, standbys: &Standbys) -> Result {
     let Ok(mut adapter) = select::open_for(cluster) else {
         return Ok(());
     };

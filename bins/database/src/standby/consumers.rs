@@ -3,7 +3,7 @@
 //! The monitor would report that only after several seconds, in which the status would be OK.
 
 use crate::adapter::{Adapter, Observation, Role, last_resort};
-use crate::cluster::{Cluster, Reporter};
+use crate::cluster::{GroupClient, Reporter};
 use hotspare_ipc::replica::ReplicaRecord;
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ impl ConsumerCheck {
     pub fn update(
         &mut self,
         adapter: &mut dyn Adapter,
-        cluster: &Cluster,
+        cluster: &GroupClient,
         record: &ReplicaRecord,
         seen: &Observation,
     ) {

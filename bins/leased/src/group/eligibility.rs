@@ -13,7 +13,7 @@ use crate::voter_budgets::VoterBudgets;
 use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::EligibilityImpact::{Ineligible, LastResort, Warning};
 use hotspare_core::eligibility::{Cause, Reason, describe, is_eligible, lease_causes, restriction};
-use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict, VoterStatus};
+use hotspare_core::lease::{Input, LeaseTerm, PhaseName, RequestOutcome, Status, VoterStatus};
 use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
 use hotspare_core::{NodeId, Timestamp, Timetable};
 use hotspare_daemon::clock;
@@ -639,18 +639,18 @@ impl GroupDriver {
         &self,
         config: &Config,
         me: &Node,
-        verdict: Verdict,
+        verdict: RequestOutcome,
     ) -> Option<String> {
         let status = self.lease.status();
         let explain = |node| self.explain_ineligibility(config, me, &status, node);
         match verdict {
-            Verdict::NotReady(node) => explain(node),
-            Verdict::NotStandby => explain(me.id),
-            Verdict::HolderSilent(node) if status.live.is_none() => Some(format!(
+            RequestOutcome::NotReady(node) => explain(node),
+            RequestOutcome::NotStandby => explain(me.id),
+            RequestOutcome::HolderSilent(node) if status.live.is_none() => Some(format!(
                 "the lease needs the vote of {0}, which is unreachable\nIf it is off, run: hotspare force --takeover-from {0}",
                 config.node_name(node)
             )),
-            Verdict::NoSuccessor => {
+            RequestOutcome::NoSuccessor => {
                 let lines = status.peers.iter().filter_map(|peer| explain(peer.node));
                 Some(lines.fold(
                     "no other candidate is eligible".into(),

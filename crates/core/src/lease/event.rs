@@ -77,7 +77,7 @@ pub enum Event {
     },
     /// An operator's request was refused.
     RequestRefused {
-        verdict: super::Verdict,
+        verdict: super::RequestOutcome,
     },
     /// All units of the primary role have started.
     RoleUp {

@@ -2,7 +2,7 @@
 //! a flush that stalls aborts the handover without an outage.
 
 use super::handover::PendingStop;
-use super::{Command, Lease, Phase, StopReason, Verdict};
+use super::{Command, Lease, Phase, RequestOutcome, StopReason};
 use crate::id::{Epoch, NodeId};
 use crate::message::{PeerMessage, SwitchoverReply};
 use crate::time::Timestamp;
@@ -72,8 +72,13 @@ impl Lease {
         self.flush.aborted = stop.asked_by;
         self.next_hello = self.now;
         let (answer, verdict) = match stop.successor {
-            Some((node, _)) if success => (SwitchoverReply::NotReady, Verdict::NotReady(node)),
-            _ => (SwitchoverReply::Busy, Verdict::FlushFailed(self.config.me)),
+            Some((node, _)) if success => {
+                (SwitchoverReply::NotReady, RequestOutcome::NotReady(node))
+            }
+            _ => (
+                SwitchoverReply::Busy,
+                RequestOutcome::FlushFailed(self.config.me),
+            ),
         };
         if let Some((to, request)) = stop.asked_by {
             self.out.push(Command::ToPeer {

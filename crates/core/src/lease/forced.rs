@@ -1,7 +1,7 @@
 //! Takes a group over from a node that an operator has confirmed to be off (P8 to P12).
 
 use super::view::LeaseView;
-use super::{Command, Lease, Request, Verdict};
+use super::{Command, Lease, Request, RequestOutcome};
 use crate::ballot::Ballot;
 use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
@@ -124,7 +124,7 @@ impl Lease {
         if self.check_takeover(from).is_err() {
             return self.out.push(Command::Answer {
                 request: id,
-                verdict: Verdict::NotReady(me),
+                verdict: RequestOutcome::NotReady(me),
             });
         }
         if self.config.automatic {
@@ -181,7 +181,7 @@ impl Lease {
         self.forget_proof();
         self.drop_bid();
         if request.is_some_and(|id| self.has_request(id)) {
-            self.refuse_request(Verdict::Superseded);
+            self.refuse_request(RequestOutcome::Superseded);
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::proposal::Proposal;
 use super::view::PeerView;
 use super::{
-    BACKOFF_MAX, BACKOFF_MIN, Command, Event, GateOutcome, Lease, LeaseTerm, Phase,
-    STOP_RETRY_INTERVAL, StopReason, Verdict,
+    BACKOFF_MAX, BACKOFF_MIN, Command, Event, GateOutcome, Lease, LeaseTerm, Phase, RequestOutcome,
+    STOP_RETRY_INTERVAL, StopReason,
 };
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::fault::{Fault, is_disabled};
@@ -347,7 +347,7 @@ impl Lease {
                 },
             });
         }
-        self.refuse_request(Verdict::Lost);
+        self.refuse_request(RequestOutcome::Lost);
     }
 
     /// Stops the role after a permanent service failure, so that another node can try.

@@ -1,6 +1,6 @@
 //! The inputs and commands of the lease state machine.
 
-use super::{Event, GateOutcome, LeaseTerm, PinRecord, ReplicaState, Request, Verdict};
+use super::{Event, GateOutcome, LeaseTerm, PinRecord, ReplicaState, Request, RequestOutcome};
 use crate::copies::{Checkpoint, InSyncSet, NodeSet};
 use crate::eligibility::EligibilityImpact;
 use crate::id::{Incarnation, NodeId};
@@ -100,7 +100,7 @@ pub enum Command {
     StartStandby,
     Answer {
         request: u64,
-        verdict: Verdict,
+        verdict: RequestOutcome,
     },
     /// Check for failed units and report them with [`Input::GiveUp`].
     CheckFailedUnits,

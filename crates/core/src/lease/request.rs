@@ -23,7 +23,7 @@ pub struct Request {
 
 /// The answer to a [`Request`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum RequestOutcome {
     /// This node holds.
     Held(Epoch),
     /// The node asked for holds, or was handed the lease.
@@ -79,13 +79,13 @@ impl Lease {
             .take_if(|_| self.gate_waiting && request.to.is_none());
         if expected.is_some_and(|expected| expected.withdrawn) {
             self.gate_waiting = false;
-            return self.answer(request, Verdict::Lost); // started for a cancelled handover
+            return self.answer(request, RequestOutcome::Lost); // started for a cancelled handover
         }
         if self.merge_request(request, expected.is_some()) {
             return;
         }
 
-        self.refuse_request(Verdict::Superseded);
+        self.refuse_request(RequestOutcome::Superseded);
         let holding = matches!(self.phase, Phase::Held(_));
         let to = match request.to {
             Some(to) => to,
@@ -96,23 +96,23 @@ impl Lease {
                 .or_else(|| self.target_while_paused())
             {
                 Some(to) => to,
-                None => return self.answer(request, Verdict::NoSuccessor),
+                None => return self.answer(request, RequestOutcome::NoSuccessor),
             },
         };
 
         if let Some(epoch) = self.epoch_of_phase().filter(|_| to == me) {
             let verdict = if holding {
-                Verdict::Held(epoch)
+                RequestOutcome::Held(epoch)
             } else {
-                Verdict::Stopping
+                RequestOutcome::Stopping
             };
             return self.answer(request, verdict);
         }
         if to == me && !self.can_start() {
-            return self.answer(request, Verdict::NotStandby);
+            return self.answer(request, RequestOutcome::NotStandby);
         }
         if to == me && !self.is_promotable() {
-            return self.answer(request, Verdict::NotReady(me));
+            return self.answer(request, RequestOutcome::NotReady(me));
         }
         if to == me && expected.is_none() {
             self.backoff = None;
@@ -152,7 +152,7 @@ impl Lease {
         };
         pending.granted = None;
         if pending.expected {
-            self.refuse_request(Verdict::Lost);
+            self.refuse_request(RequestOutcome::Lost);
         }
     }
 
@@ -194,7 +194,7 @@ impl Lease {
             return;
         };
         if held.ending.is_some() || self.is_flushing() || held.has_just_begun(self.now) {
-            return self.refuse_request(Verdict::HolderBusy(self.config.me));
+            return self.refuse_request(RequestOutcome::HolderBusy(self.config.me));
         }
         let epoch = held.lease_term.value.epoch;
         let Some(incarnation_id) = self.ready_peer(to) else {
@@ -211,7 +211,7 @@ impl Lease {
                 }
                 return;
             }
-            return self.refuse_request(Verdict::NotReady(to));
+            return self.refuse_request(RequestOutcome::NotReady(to));
         };
         if let Some(pending) = &mut self.pending {
             pending.granted = Some(epoch);
@@ -239,7 +239,7 @@ impl Lease {
         }
         // A gate that was started early can time out during a slow stop, after which the node is a standby again.
         if pending.to == self.config.me && !self.can_start() && (pending.expected || !stopping) {
-            return self.refuse_request(Verdict::NotStandby);
+            return self.refuse_request(RequestOutcome::NotStandby);
         }
         // The target dropped out after the request was granted.
         let promotion_blocker = pending.to == self.config.me
@@ -247,7 +247,7 @@ impl Lease {
             && !self.is_promotable();
         let came_back = pending.granted.is_some() && self.epoch_of_phase() > pending.granted;
         if promotion_blocker || came_back {
-            return self.refuse_request(Verdict::NotReady(pending.to));
+            return self.refuse_request(RequestOutcome::NotReady(pending.to));
         }
 
         if matches!(self.phase, Phase::Held(_)) && pending.granted.is_none() {
@@ -259,36 +259,38 @@ impl Lease {
 
         let lease_view = self.lease_view();
         let verdict = match lease_view {
-            _ if now.any_past(pending.deadline) => Some(Verdict::TimedOut),
+            _ if now.any_past(pending.deadline) => Some(RequestOutcome::TimedOut),
             // A node other than the requested one took over.
             LeaseView::Live(live)
                 if live.holder != pending.to
                     && pending.granted.is_some_and(|epoch| live.epoch > epoch) =>
             {
-                Some(Verdict::Lost)
+                Some(RequestOutcome::Lost)
             }
-            LeaseView::Free if pending.expected && !self.may_bid() => Some(Verdict::Lost),
+            LeaseView::Free if pending.expected && !self.may_bid() => Some(RequestOutcome::Lost),
             // The lease was released, but the requested node did not take it.
             LeaseView::Free if pending.to != self.config.me && self.is_left_free() => {
-                Some(Verdict::NotReady(pending.to))
+                Some(RequestOutcome::NotReady(pending.to))
             }
             LeaseView::Free
                 if waited > lease && self.foreign_primary(self.newest_accepted()).is_some() =>
             {
                 self.foreign_primary(self.newest_accepted())
-                    .map(Verdict::OtherVoters)
+                    .map(RequestOutcome::OtherVoters)
             }
             _ if pending.granted.is_some() => None,
-            LeaseView::Unknown if waited > lease => Some(Verdict::NoQuorum {
+            LeaseView::Unknown if waited > lease => Some(RequestOutcome::NoQuorum {
                 answering: self.answering(),
                 voters: self.config.voters.len(),
             }),
-            LeaseView::Live(live) if waited > lease * 2 => Some(Verdict::HolderSilent(live.holder)),
+            LeaseView::Live(live) if waited > lease * 2 => {
+                Some(RequestOutcome::HolderSilent(live.holder))
+            }
             LeaseView::Free if pending.to != self.config.me && waited > lease => {
-                Some(Verdict::NotReady(pending.to))
+                Some(RequestOutcome::NotReady(pending.to))
             }
             LeaseView::Free if waited > lease * 2 => {
-                self.missing_primary().map(Verdict::HolderSilent)
+                self.missing_primary().map(RequestOutcome::HolderSilent)
             }
             LeaseView::Unknown | LeaseView::Live(_) | LeaseView::Free => None,
         };
@@ -357,28 +359,30 @@ impl Lease {
                 pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch))
             }
             SwitchoverReply::NotHolder if pending.granted.is_none() => {} // retry with the new holder
-            SwitchoverReply::NotHolder => self.refuse_request(Verdict::Lost),
+            SwitchoverReply::NotHolder => self.refuse_request(RequestOutcome::Lost),
             SwitchoverReply::Busy if pending.granted.is_some() => {
-                self.refuse_request(Verdict::FlushFailed(holder.unwrap_or(to)))
+                self.refuse_request(RequestOutcome::FlushFailed(holder.unwrap_or(to)))
             }
-            SwitchoverReply::Busy => self.refuse_request(Verdict::HolderBusy(holder.unwrap_or(to))),
-            SwitchoverReply::NotReady => self.refuse_request(Verdict::NotReady(to)),
+            SwitchoverReply::Busy => {
+                self.refuse_request(RequestOutcome::HolderBusy(holder.unwrap_or(to)))
+            }
+            SwitchoverReply::NotReady => self.refuse_request(RequestOutcome::NotReady(to)),
         }
     }
 
     pub(super) fn complete_request(&mut self, epoch: Epoch) {
         if let Some(pending) = self.pending.take_if(|pending| pending.to == self.config.me) {
-            self.answer_pending(&pending, Verdict::Held(epoch));
+            self.answer_pending(&pending, RequestOutcome::Held(epoch));
         }
     }
 
     pub(super) fn fulfil_handover(&mut self, to: NodeId) {
         if let Some(pending) = self.pending.take_if(|pending| pending.to == to) {
-            self.answer_pending(&pending, Verdict::HandedTo(to));
+            self.answer_pending(&pending, RequestOutcome::HandedTo(to));
         }
     }
 
-    pub(super) fn refuse_request(&mut self, verdict: Verdict) {
+    pub(super) fn refuse_request(&mut self, verdict: RequestOutcome) {
         if let Some(pending) = self.pending.take() {
             if pending.to == self.config.me {
                 self.gate_waiting = false; // a gate that waited for it goes
@@ -406,13 +410,13 @@ impl Lease {
         }
     }
 
-    fn answer_pending(&mut self, pending: &PendingRequest, verdict: Verdict) {
+    fn answer_pending(&mut self, pending: &PendingRequest, verdict: RequestOutcome) {
         for request in [Some(pending.request), pending.gate].into_iter().flatten() {
             self.answer(request, verdict);
         }
     }
 
-    fn answer(&mut self, request: Request, verdict: Verdict) {
+    fn answer(&mut self, request: Request, verdict: RequestOutcome) {
         self.out.push(Command::Answer {
             request: request.id,
             verdict,

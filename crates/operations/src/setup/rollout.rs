@@ -12,7 +12,7 @@ use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
 
 #[derive(Clone)]
-pub struct Rollout {
+pub struct Deployment {
     pub text: String,
     pub facts: FactsByNode,
     /// In order of preference.
@@ -24,7 +24,7 @@ pub struct Rollout {
     pub migration: Option<Migration>,
 }
 
-impl Rollout {
+impl Deployment {
     /// Returns the node whose service and data continue.
     fn source(&self) -> &String {
         self.migration

@@ -4,14 +4,14 @@ use super::advice;
 use crate::group::{CandidateState, GroupState};
 use crate::select;
 use crate::snapshot::Snapshot;
-use crate::verdict::{Finding, Problem, is_intended};
+use crate::verdict::{Diagnosis, DiagnosisKind, is_intended};
 use hotspare_config::Config;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::status::voter::VotingState;
 
 /// Reports a pause, and whether it pins the primary.
-pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
+pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Diagnosis {
     let is_pinned = primary.has(Cause::Pinned);
     let mode = if is_pinned {
         "pinned: it needs no quorum, and"
@@ -31,7 +31,11 @@ pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> 
 }
 
 /// Adds the takeover to the advice for an outage, if this node waits for one that it does not hear.
-pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Finding) -> Finding {
+pub fn advise_takeover(
+    snapshot: &Snapshot,
+    state: &GroupState,
+    mut finding: Diagnosis,
+) -> Diagnosis {
     let Some(here) = snapshot.local_group(&state.group.name) else {
         return finding;
     };
@@ -45,11 +49,10 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
                 .is_none_or(|node| node.condition.is_none())
     };
     let is_manual = snapshot.config.is_manual_pair();
-    let peer = snapshot
-        .config
-        .voters
-        .iter()
-        .find(|name| is_manual && **name != snapshot.me && finding.cause == Problem::CutOff);
+    let peer =
+        snapshot.config.voters.iter().find(|name| {
+            is_manual && **name != snapshot.me && finding.cause == DiagnosisKind::CutOff
+        });
     let Some(name) = here.depends_on.as_ref().or(peer).filter(is_silent) else {
         return finding;
     };
@@ -59,7 +62,7 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
     } else {
         "pinned"
     };
-    if finding.cause == Problem::NoPrimary {
+    if finding.cause == DiagnosisKind::NoPrimary {
         finding.text = format!("{} has no reachable primary", here.name);
         // A standby that waits as it has promised is not at fault.
         for node in state.reporting() {

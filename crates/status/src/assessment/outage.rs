@@ -5,7 +5,7 @@ use crate::group::{CandidateState, GroupState, QuorumLoss, is_unheard_holder};
 use crate::legacy;
 use crate::select;
 use crate::snapshot::Snapshot;
-use crate::verdict::{Finding, Problem};
+use crate::verdict::{Diagnosis, DiagnosisKind};
 use hotspare_config::{FenceProofKind, Group};
 use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::joining::JoinStage;
@@ -14,7 +14,7 @@ use hotspare_ui::format::span;
 
 const REBUILD: &str = "set the cluster up again (see `hotspare setup --help`)";
 
-pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Finding {
+pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Diagnosis {
     let Snapshot { config, me, .. } = snapshot;
     let reachable = &loss.reachable_voters;
     let finding = finding!(
@@ -123,7 +123,7 @@ fn local_voter_waits(snapshot: &Snapshot, group: &Group) -> Option<String> {
 }
 
 /// Assesses a group for which no node reports that it is primary.
-pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
+pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
     let missing = state.missing();
     if let Some(finding) = unreachable_primary(snapshot, state, &missing) {
         return finding;
@@ -131,7 +131,7 @@ pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
 
     let finding = explain_outage(snapshot, state);
     // The other outages have their own advice on missing nodes, because those hold data that is needed.
-    if finding.cause == Problem::Starting
+    if finding.cause == DiagnosisKind::Starting
         || missing.len() == state.candidates.len()
         || !recover_data(snapshot, state).is_empty()
     {
@@ -159,7 +159,7 @@ fn unreachable_primary(
     snapshot: &Snapshot,
     state: &GroupState,
     missing: &[String],
-) -> Option<Finding> {
+) -> Option<Diagnosis> {
     let me = &snapshot.me;
     let here = snapshot.local_group(&state.group.name)?;
     let name = &here
@@ -225,7 +225,7 @@ pub fn replica_choice(snapshot: &Snapshot) -> Option<String> {
     ))
 }
 
-fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
+fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
     let name = &state.group.name;
     let switchover = switchover_command(name);
     if let Some(node) = state.with(CandidateCondition::Starting).next() {
@@ -276,7 +276,7 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
             ),
             false => "no reachable node has a usable replica with the latest writes".into(),
         };
-        return Finding::new(Problem::NoCurrentData, text)
+        return Diagnosis::new(DiagnosisKind::NoCurrentData, text)
             .because(problems)
             .because([reason])
             .advise(data_recovery);
@@ -294,13 +294,13 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
                 .next()
         }
     };
-    Finding::new(Problem::NoPrimary, text)
+    Diagnosis::new(DiagnosisKind::NoPrimary, text)
         .because(state.reporting().map(CandidateState::problem))
         .advise(action)
 }
 
 /// Lists the nodes on which the service has failed, and points to the latest failure.
-pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> Option<Finding> {
+pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> Option<Diagnosis> {
     let mut failed: Vec<_> = state
         .candidates
         .iter()
@@ -330,7 +330,7 @@ pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> O
         advice::log_command(&failure.what)
     );
     Some(
-        Finding::new(Problem::ServiceFailed, text.to_owned())
+        Diagnosis::new(DiagnosisKind::ServiceFailed, text.to_owned())
             .on(node)
             .because(reasons)
             .advise([action]),

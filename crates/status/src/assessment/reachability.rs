@@ -1,16 +1,16 @@
 //! Assesses what the other nodes observe of a group's addresses.
 
 use crate::group::GroupState;
-use crate::verdict::Finding;
+use crate::verdict::Diagnosis;
 use hotspare_ipc::reachability::AddressReachability;
 use hotspare_ui::format::span;
 
-pub fn assess(state: &GroupState) -> Vec<Finding> {
+pub fn assess(state: &GroupState) -> Vec<Diagnosis> {
     outage(state).into_iter().chain(warnings(state)).collect()
 }
 
 /// Reports addresses that no observer reaches.
-fn outage(state: &GroupState) -> Option<Finding> {
+fn outage(state: &GroupState) -> Option<Diagnosis> {
     let observed = state.observations()?;
     let name = &state.group.name;
     let on = &observed.primary;
@@ -52,7 +52,7 @@ fn outage(state: &GroupState) -> Option<Finding> {
 }
 
 /// Returns warnings about failing checks that do not amount to an outage.
-fn warnings(state: &GroupState) -> Vec<Finding> {
+fn warnings(state: &GroupState) -> Vec<Diagnosis> {
     let Some(observed) = state.observations() else {
         return Vec::new();
     };

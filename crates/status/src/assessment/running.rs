@@ -5,11 +5,11 @@ use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
 use crate::legacy;
 use crate::snapshot::Snapshot;
-use crate::verdict::Finding;
+use crate::verdict::Diagnosis;
 use hotspare_core::eligibility::{CandidateCondition, Cause};
 use hotspare_ui::format::span;
 
-pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState) -> Vec<Finding> {
+pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState) -> Vec<Diagnosis> {
     let config = &snapshot.config;
     let runs = state.runs_on();
     let on = &primary.name;
@@ -95,7 +95,7 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
 }
 
 /// Reports a replicated volume that has only one replica in sync.
-fn single_replica(state: &GroupState, primary: &CandidateState) -> Option<Finding> {
+fn single_replica(state: &GroupState, primary: &CandidateState) -> Option<Diagnosis> {
     let volume = state
         .group
         .volumes

@@ -4,7 +4,7 @@ use super::advice;
 use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
 use crate::select;
-use crate::verdict::{Finding, Problem};
+use crate::verdict::{Diagnosis, DiagnosisKind};
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::CandidateCondition;
@@ -20,7 +20,7 @@ pub fn assess(
     state: &GroupState,
     primary: &CandidateState,
     outlook: &Outlook,
-) -> (Vec<String>, Vec<Finding>) {
+) -> (Vec<String>, Vec<Diagnosis>) {
     if primary.paused {
         return (
             Vec::new(),
@@ -37,7 +37,7 @@ pub fn assess(
         let obstacle = outlook.obstacles.get(&NodeId::from_name(&standby.name))?;
         Some(explain(config, state, standby, obstacle, outlook.writers).on(&standby.name))
     });
-    let mut findings: Vec<Finding> = obstacles.collect();
+    let mut findings: Vec<Diagnosis> = obstacles.collect();
     if !successors.is_empty() {
         findings = spare_votes(config, state, outlook.writers);
     } else if findings.is_empty() {
@@ -45,15 +45,15 @@ pub fn assess(
     }
 
     // `running::assess` lists the faults of every standby, one by one.
-    findings.retain(|finding| finding.cause != Problem::StandbyUnhealthy);
+    findings.retain(|finding| finding.cause != DiagnosisKind::StandbyUnhealthy);
     let lacks_majority = findings
         .iter()
-        .any(|finding| finding.cause == Problem::NoMajority);
+        .any(|finding| finding.cause == DiagnosisKind::NoMajority);
     findings.extend(without_one_voter(config, state, primary, lacks_majority));
     (successors, findings)
 }
 
-fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
+fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> Diagnosis {
     let others = || {
         state
             .candidates
@@ -87,7 +87,7 @@ pub fn explain(
     standby: &CandidateState,
     obstacle: &Obstacle,
     writers: u32,
-) -> Finding {
+) -> Diagnosis {
     let runs = state.runs_on();
     let name = &standby.name;
 
@@ -156,7 +156,7 @@ pub fn explain(
     }
 }
 
-fn fence_problem(state: &GroupState, node: &CandidateState) -> Finding {
+fn fence_problem(state: &GroupState, node: &CandidateState) -> Diagnosis {
     let name = &node.name;
     let test = format!("on {name}, run `hotspare-fence test` and fix what it reports");
     let (reason, action) = match node.evidence().fence {
@@ -283,7 +283,7 @@ fn vote_problem(
 }
 
 /// Warns of votes that are unusable although the next failover does not need them, or that are unverified.
-fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Finding> {
+fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Diagnosis> {
     let pairs = state
         .with(CandidateCondition::Ready)
         .flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
@@ -296,7 +296,7 @@ fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Finding
     });
     crate::verdict::unique(warnings)
         .into_iter()
-        .map(|text| Finding::new(Problem::Warning, text))
+        .map(|text| Diagnosis::new(DiagnosisKind::Warning, text))
         .collect()
 }
 
@@ -308,7 +308,7 @@ fn without_one_voter(
     state: &GroupState,
     primary: &CandidateState,
     lacks_majority: bool,
-) -> Option<Finding> {
+) -> Option<Diagnosis> {
     if config.is_manual_pair() {
         return None;
     }

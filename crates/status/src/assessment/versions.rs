@@ -1,14 +1,14 @@
 //! Warns of an unfinished upgrade. Mixed versions work together, so this leaves the grade alone.
 
 use crate::snapshot::Snapshot;
-use crate::verdict::Finding;
+use crate::verdict::Diagnosis;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the releases that do not report their version. Their voters lack the rules M1, M4, V9 and G2.
 const UNREPORTED: &str = "0.3.0 or earlier";
 const INSTALLED: &str = env!("CARGO_PKG_VERSION");
 
-pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
+pub fn assess(snapshot: &Snapshot) -> Vec<Diagnosis> {
     let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (node, version) in snapshot.versions() {
         nodes
@@ -47,7 +47,7 @@ pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
 }
 
 /// Warns if the local daemons have not been restarted since another version was installed.
-fn pending_restart(snapshot: &Snapshot) -> Option<Finding> {
+fn pending_restart(snapshot: &Snapshot) -> Option<Diagnosis> {
     let mut versions = snapshot
         .details
         .local_versions
@@ -71,7 +71,7 @@ mod tests {
     use super::INSTALLED;
     use crate::assessment::assess;
     use crate::tests::healthy;
-    use crate::verdict::Grade;
+    use crate::verdict::Protection;
 
     fn notes(
         of_lease_client: &[(&str, Option<&str>)],
@@ -84,7 +84,7 @@ mod tests {
         snapshot.leased.as_mut().unwrap().versions = of_lease_client.iter().map(owned).collect();
         snapshot.arbiter.as_mut().unwrap()[0].versions = of_arbiter.iter().map(owned).collect();
         let verdict = assess(&snapshot);
-        assert_eq!(verdict.grade(), Grade::Protected);
+        assert_eq!(verdict.grade(), Protection::Protected);
         verdict.notes()
     }
 

@@ -199,11 +199,11 @@ fn a_read_only_voter_that_missed_a_switchover_is_not_taken_for_a_rebooted_one() 
     witness_is_quarantined(&mut snapshot);
     witness_vote(&mut snapshot, VoteEvidence::WriteFailed { errno: 30 });
     let verdict = assess(&snapshot);
-    let causes: Vec<Problem> = verdict.groups[0]
+    let causes: Vec<DiagnosisKind> = verdict.groups[0]
         .faults()
         .map(|fault| fault.cause)
         .collect();
-    assert_eq!(causes, [Problem::NoMajority]);
+    assert_eq!(causes, [DiagnosisKind::NoMajority]);
     assert!(verdict.groups[0].actions()[0].starts_with("check the disk"));
 }
 
@@ -272,7 +272,7 @@ fn a_standby_that_reports_a_fault_is_not_promised() {
         .collect();
     assert_eq!(
         causes,
-        [(Problem::StandbyUnhealthy, Some(Cause::Unhealthy))]
+        [(DiagnosisKind::StandbyUnhealthy, Some(Cause::Unhealthy))]
     );
 }
 
@@ -323,7 +323,7 @@ fn a_group_with_local_data_is_advised_to_replicate_it() {
         let finding = verdict.groups[0]
             .findings
             .iter()
-            .find(|finding| finding.cause == Problem::NoStandby)
+            .find(|finding| finding.cause == DiagnosisKind::NoStandby)
             .unwrap();
         let actions = finding.actions.join("\n");
         assert_eq!(

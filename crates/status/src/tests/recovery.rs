@@ -96,7 +96,7 @@ fn advice_follows_the_in_sync_set_of_a_majority() {
         let text = render_all(&snapshot);
         assert_eq!(
             assess(&snapshot).groups[0].findings[0].cause,
-            Problem::NoCurrentData,
+            DiagnosisKind::NoCurrentData,
             "{text}"
         );
         present
@@ -148,7 +148,7 @@ fn a_replica_is_chosen_before_the_pause_of_an_override_ends() {
         for (assessment, cause) in verdict
             .groups
             .iter()
-            .zip([Problem::NoPrimary, Problem::Paused])
+            .zip([DiagnosisKind::NoPrimary, DiagnosisKind::Paused])
         {
             let finding = assessment
                 .findings

@@ -3,17 +3,17 @@
 use super::*;
 
 /// The expected worst finding and exit status, text that the screen must contain, and the fault.
-type Case = (Problem, usize, &'static str, fn(&mut Snapshot));
+type Case = (DiagnosisKind, usize, &'static str, fn(&mut Snapshot));
 
 const CASES: &[Case] = &[
     (
-        Problem::CutOff,
+        DiagnosisKind::CutOff,
         2,
         "`hotspare force --lost alpha --lost witness --reason",
         lose_quorum,
     ),
     (
-        Problem::CutOff,
+        DiagnosisKind::CutOff,
         2,
         "no voter is left: follow \"The only voter is lost\"",
         |s| {
@@ -22,7 +22,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::CutOff,
+        DiagnosisKind::CutOff,
         2,
         "no voter is left: set the cluster up again",
         |s| {
@@ -30,12 +30,17 @@ const CASES: &[Case] = &[
             lose_quorum(s);
         },
     ),
-    (Problem::CutOff, 2, "`hotspare-fence confirm alpha", |s| {
-        *s = cluster(PAIR);
-        lose_quorum(s);
-    }),
     (
-        Problem::CutOff,
+        DiagnosisKind::CutOff,
+        2,
+        "`hotspare-fence confirm alpha",
+        |s| {
+            *s = cluster(PAIR);
+            lose_quorum(s);
+        },
+    ),
+    (
+        DiagnosisKind::CutOff,
         2,
         "alpha is unreachable\n  reason: beta does not vote until it has heard from alpha",
         |s| {
@@ -49,7 +54,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::CutOff,
+        DiagnosisKind::CutOff,
         2,
         "reason: alpha is unreachable\n  reason: witness is running with another",
         |s| {
@@ -64,7 +69,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::CutOff,
+        DiagnosisKind::CutOff,
         2,
         "action: copy the configuration from a working node",
         |s| {
@@ -72,11 +77,11 @@ const CASES: &[Case] = &[
             local_group(s).voters[0].refuses = true;
         },
     ),
-    (Problem::Starting, 2, "is starting on alpha", |s| {
+    (DiagnosisKind::Starting, 2, "is starting on alpha", |s| {
         report(s, 0).condition = Condition::Starting
     }),
     (
-        Problem::NoCurrentData,
+        DiagnosisKind::NoCurrentData,
         2,
         "on beta, run `hotspare config sync --yes`, then `hotspare force --volume data",
         |s| {
@@ -85,7 +90,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::NoCurrentData,
+        DiagnosisKind::NoCurrentData,
         2,
         "on alpha, run `hotspare config sync --yes`, then `hotspare force",
         |s| {
@@ -95,16 +100,16 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::ServiceFailed,
+        DiagnosisKind::ServiceFailed,
         2,
         "(00:01:19)\n  action: on alpha, check `journalctl -u a.service`",
         |s| fail(s, "a.service (signal)"),
     ),
-    (Problem::ServiceFailed, 2, "`hotspare events`", |s| {
+    (DiagnosisKind::ServiceFailed, 2, "`hotspare events`", |s| {
         fail(s, "an address (192.0.2.10)")
     }),
     (
-        Problem::NoCurrentData,
+        DiagnosisKind::NoCurrentData,
         2,
         "which of beta and witness has the newest",
         |s| {
@@ -113,7 +118,7 @@ const CASES: &[Case] = &[
             report(s, 0).heard_ms = 9000;
         },
     ),
-    (Problem::Starting, 2, "is starting on alpha", |s| {
+    (DiagnosisKind::Starting, 2, "is starting on alpha", |s| {
         group(s).reports.clear();
         let alpha = CandidateSummary {
             name: "alpha".into(),
@@ -128,11 +133,11 @@ const CASES: &[Case] = &[
             ..GroupStatus::default()
         }];
     }),
-    (Problem::NoPrimary, 2, "restore a backup", |s| {
+    (DiagnosisKind::NoPrimary, 2, "restore a backup", |s| {
         (0..2).for_each(|n| report(s, n).heard_ms = 9000)
     }),
     (
-        Problem::NoPrimary,
+        DiagnosisKind::NoPrimary,
         2,
         "action: raise `room` on alpha",
         |s| {
@@ -142,13 +147,16 @@ const CASES: &[Case] = &[
             }
         },
     ),
-    (Problem::Incomplete, 2, "only partly running", |s| {
+    (DiagnosisKind::Incomplete, 2, "only partly running", |s| {
         report(s, 0).condition = Condition::Incomplete
     }),
-    (Problem::Unreachable, 2, "is unreachable on alpha", |s| {
-        observe(s, "alpha", [None, Some(false)])
-    }),
-    (Problem::WritesBlocked, 2, "strict mode", |s| {
+    (
+        DiagnosisKind::Unreachable,
+        2,
+        "is unreachable on alpha",
+        |s| observe(s, "alpha", [None, Some(false)]),
+    ),
+    (DiagnosisKind::WritesBlocked, 2, "strict mode", |s| {
         only_alpha_in_sync(
             s,
             &THREE_NODES.replacen(
@@ -159,11 +167,11 @@ const CASES: &[Case] = &[
         );
         s.config.groups[0].replica.as_mut().unwrap().strict = true;
     }),
-    (Problem::NotServing, 2, "reason: read-only", |s| {
+    (DiagnosisKind::NotServing, 2, "reason: read-only", |s| {
         reason(s, 0, Cause::NotServing, "read-only")
     }),
     (
-        Problem::ServiceFailed,
+        DiagnosisKind::ServiceFailed,
         2,
         "network of beta\n  action: if beta is gone for good",
         |s| {
@@ -172,7 +180,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::NoPrimary,
+        DiagnosisKind::NoPrimary,
         2,
         "network of alpha\n  action: if alpha is gone for good",
         |s| {
@@ -181,7 +189,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::PrimaryUnreachable,
+        DiagnosisKind::PrimaryUnreachable,
         1,
         "does not report to beta",
         |s| {
@@ -190,7 +198,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::PrimaryUnreachable,
+        DiagnosisKind::PrimaryUnreachable,
         1,
         "does not report to beta",
         |s| {
@@ -198,27 +206,30 @@ const CASES: &[Case] = &[
             alpha_holds_lease(s, 9000);
         },
     ),
-    (Problem::PartlyUnreachable, 1, "not all of its", |s| {
+    (DiagnosisKind::PartlyUnreachable, 1, "not all of its", |s| {
         observe(s, "alpha", [Some(true), Some(false)])
     }),
-    (Problem::Paused, 1, "action: hotspare resume", |s| {
+    (DiagnosisKind::Paused, 1, "action: hotspare resume", |s| {
         report(s, 0).paused = true
     }),
-    (Problem::Paused, 1, "action: hotspare resume", |s| {
+    (DiagnosisKind::Paused, 1, "action: hotspare resume", |s| {
         group(s).reports.clear();
         alpha_holds_lease(s, 500);
         local_group(s).paused = true;
     }),
-    (Problem::AddressConflict, 1, "power this node off", |s| {
-        reason(s, 0, Cause::Address, "address conflict")
-    }),
     (
-        Problem::PrimaryUnhealthy,
+        DiagnosisKind::AddressConflict,
+        1,
+        "power this node off",
+        |s| reason(s, 0, Cause::Address, "address conflict"),
+    ),
+    (
+        DiagnosisKind::PrimaryUnhealthy,
         1,
         "on alpha, run `hotspare health`",
         |s| reason(s, 0, Cause::Unhealthy, "full"),
     ),
-    (Problem::Resync, 1, "resync at 7 %", |s| {
+    (DiagnosisKind::Resync, 1, "resync at 7 %", |s| {
         only_alpha_in_sync(s, VOLUME);
         report(s, 0).catching_up = Some(ResyncSummary {
             node: "beta".into(),
@@ -226,32 +237,40 @@ const CASES: &[Case] = &[
             seconds_left: None,
         });
     }),
-    (Problem::NoStandby, 1, "0 of 1: a down", |s| {
+    (DiagnosisKind::NoStandby, 1, "0 of 1: a down", |s| {
         report(s, 1).heard_ms = 4000;
         s.details.links = vec![link("beta", 4000)];
     }),
-    (Problem::NoStandby, 1, "runs on beta", |s| {
+    (DiagnosisKind::NoStandby, 1, "runs on beta", |s| {
         report(s, 0).heard_ms = 1900;
         report(s, 1).condition = Condition::Primary;
     }),
-    (Problem::StandbyUnhealthy, 1, "reason: beta: full", |s| {
-        report(s, 1).reasons = None;
-        report(s, 1).state = "stands by; not well: full".into();
-    }),
-    (Problem::StandbyUnhealthy, 1, "systemctl list-jobs", |s| {
-        reason(s, 1, Cause::StartBlocked, "no response")
-    }),
-    (Problem::QuorumAtRisk, 1, "network of witness", |s| {
+    (
+        DiagnosisKind::StandbyUnhealthy,
+        1,
+        "reason: beta: full",
+        |s| {
+            report(s, 1).reasons = None;
+            report(s, 1).state = "stands by; not well: full".into();
+        },
+    ),
+    (
+        DiagnosisKind::StandbyUnhealthy,
+        1,
+        "systemctl list-jobs",
+        |s| reason(s, 1, Cause::StartBlocked, "no response"),
+    ),
+    (DiagnosisKind::QuorumAtRisk, 1, "network of witness", |s| {
         report(s, 0).voters.truncate(2)
     }),
     (
-        Problem::QuorumAtRisk,
+        DiagnosisKind::QuorumAtRisk,
         1,
         "witness does not renew the lease of alpha yet",
         witness_is_quarantined,
     ),
     (
-        Problem::QuorumAtRisk,
+        DiagnosisKind::QuorumAtRisk,
         1,
         "differ\n  action: on any node, run `hotspare config sync`",
         |s| {
@@ -265,7 +284,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::QuorumAtRisk,
+        DiagnosisKind::QuorumAtRisk,
         1,
         "the round trip from alpha to the voter witness",
         |s| {
@@ -278,7 +297,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::QuorumAtRisk,
+        DiagnosisKind::QuorumAtRisk,
         1,
         "another configuration\n  action: run `hotspare config sync --yes`",
         |s| {
@@ -286,59 +305,62 @@ const CASES: &[Case] = &[
             s.arbiter.as_mut().unwrap()[0].config_differs = vec!["witness".into()];
         },
     ),
-    (Problem::TooFewVoters, 1, "no majority without it", |s| {
-        s.config.voters = vec!["alpha".into()]
-    }),
     (
-        Problem::NoMajority,
+        DiagnosisKind::TooFewVoters,
+        1,
+        "no majority without it",
+        |s| s.config.voters = vec!["alpha".into()],
+    ),
+    (
+        DiagnosisKind::NoMajority,
         1,
         "beta cannot reach the voter witness",
         |s| witness_vote(s, VoteEvidence::Unreachable),
     ),
-    (Problem::NoMajority, 1, "Read-only file system", |s| {
+    (DiagnosisKind::NoMajority, 1, "Read-only file system", |s| {
         witness_vote(s, VoteEvidence::WriteFailed { errno: 30 })
     }),
-    (Problem::NoMajority, 1, "has not confirmed", |s| {
+    (DiagnosisKind::NoMajority, 1, "has not confirmed", |s| {
         witness_vote(s, VoteEvidence::Untested)
     }),
-    (Problem::NoMajority, 1, "does not respond", |s| {
+    (DiagnosisKind::NoMajority, 1, "does not respond", |s| {
         witness_vote(s, VoteEvidence::Stalled)
     }),
     (
-        Problem::NoMajority,
+        DiagnosisKind::NoMajority,
         1,
         "witness would not vote for beta",
         |s| witness_vote(s, VoteEvidence::Refuses),
     ),
-    (Problem::NoMajority, 1, "outage-budget \"4s\"", |s| {
+    (DiagnosisKind::NoMajority, 1, "outage-budget \"4s\"", |s| {
         witness_vote(s, VoteEvidence::Distant { ms: 200 })
     }),
-    (Problem::NoMajority, 1, "outage-budget \"66s\"", |s| {
+    (DiagnosisKind::NoMajority, 1, "outage-budget \"66s\"", |s| {
         witness_vote(s, VoteEvidence::Distant { ms: 4000 })
     }),
-    (Problem::NoRoom, 1, "beta has room=1", |s| {
+    (DiagnosisKind::NoRoom, 1, "beta has room=1", |s| {
         *s = failover::two_groups(1, "priority 5;")
     }),
-    (Problem::FenceDevice, 1, "on beta has failed", |s| {
+    (DiagnosisKind::FenceDevice, 1, "on beta has failed", |s| {
         fence_test(s, 1, FenceEvidence::Failed)
     }),
-    (Problem::FenceDevice, 1, "on alpha has not run", |s| {
+    (DiagnosisKind::FenceDevice, 1, "on alpha has not run", |s| {
         fence_test(s, 0, FenceEvidence::Untested)
     }),
-    (Problem::FenceDevice, 1, "a `level` of its own", |s| {
+    (DiagnosisKind::FenceDevice, 1, "a `level` of its own", |s| {
         fence_test(s, 1, FenceEvidence::NoProof)
     }),
-    (Problem::FenceDevice, 1, "on beta are inactive", |s| {
+    (DiagnosisKind::FenceDevice, 1, "on beta are inactive", |s| {
         fence_test(s, 1, FenceEvidence::Inactive)
     }),
-    (Problem::SlowVoter, 1, "takes 0.8 s on witness", |s| {
+    (DiagnosisKind::SlowVoter, 1, "takes 0.8 s on witness", |s| {
         witness_vote(s, VoteEvidence::Written { ms: 800 })
     }),
-    (Problem::OneReplica, 1, "only alpha has all", |s| {
+    (DiagnosisKind::OneReplica, 1, "only alpha has all", |s| {
         only_alpha_in_sync(s, VOLUME)
     }),
     (
-        Problem::DaemonMissing,
+        DiagnosisKind::DaemonMissing,
         1,
         "hotspare-leased is not running",
         |s| {
@@ -349,7 +371,7 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::DuplicateNode,
+        DiagnosisKind::DuplicateNode,
         1,
         "192.0.2.9 has the key of beta at 192.0.2.2",
         |s| {
@@ -367,21 +389,27 @@ const CASES: &[Case] = &[
         },
     ),
     (
-        Problem::ConfigUnknown,
+        DiagnosisKind::ConfigUnknown,
         1,
         "action: on beta, run `hotspare apply`",
         |s| s.is_config_unknown = true,
     ),
-    (Problem::WitnessUnhealthy, 1, "reason: witness: full", |s| {
-        causes::witness_reports(s, Cause::Unhealthy, "full")
-    }),
-    (Problem::Footprint, 1, "reason: beta: lacks /etc/a", |s| {
-        reason(s, 1, Cause::Footprint, "lacks /etc/a")
-    }),
-    (Problem::Pending, 0, "pending  edited", |s| {
+    (
+        DiagnosisKind::WitnessUnhealthy,
+        1,
+        "reason: witness: full",
+        |s| causes::witness_reports(s, Cause::Unhealthy, "full"),
+    ),
+    (
+        DiagnosisKind::Footprint,
+        1,
+        "reason: beta: lacks /etc/a",
+        |s| reason(s, 1, Cause::Footprint, "lacks /etc/a"),
+    ),
+    (DiagnosisKind::Pending, 0, "pending  edited", |s| {
         s.details.pending = vec!["edited".into()]
     }),
-    (Problem::WritesWaiting, 0, "on beta for 1.2 s", |s| {
+    (DiagnosisKind::WritesWaiting, 0, "on beta for 1.2 s", |s| {
         let waits = Some(WriteStall {
             node: "beta".into(),
             milliseconds: 1200,
@@ -391,10 +419,10 @@ const CASES: &[Case] = &[
             ..VolumeStatus::default()
         }];
     }),
-    (Problem::LinksUnknown, 0, "links are not shown", |s| {
+    (DiagnosisKind::LinksUnknown, 0, "links are not shown", |s| {
         s.details.links_error = Some(ControlError::HungUp)
     }),
-    (Problem::Override, 0, "(fire); reinstall gamma", |s| {
+    (DiagnosisKind::Override, 0, "(fire); reinstall gamma", |s| {
         let lost = vec!["gamma".into()];
         s.config.forced = Some(QuorumOverride {
             count: 1,
@@ -405,18 +433,21 @@ const CASES: &[Case] = &[
         });
     }),
     (
-        Problem::Warning,
+        DiagnosisKind::Warning,
         0,
         "warning  default on alpha: close",
         |s| reason(s, 0, Cause::NearMiss, "close"),
     ),
-    (Problem::Warning, 0, "was interrupted, repeat it", |s| {
-        s.details.unfinished = vec!["if it was interrupted, repeat it".into()]
-    }),
-    (Problem::Warning, 0, "a firewall may be", |s| {
+    (
+        DiagnosisKind::Warning,
+        0,
+        "was interrupted, repeat it",
+        |s| s.details.unfinished = vec!["if it was interrupted, repeat it".into()],
+    ),
+    (DiagnosisKind::Warning, 0, "a firewall may be", |s| {
         observe(s, "alpha", [Some(true), None])
     }),
-    (Problem::Warning, 0, "older release", |s| {
+    (DiagnosisKind::Warning, 0, "older release", |s| {
         report(s, 1).evidence = None;
         group(s).reports.remove(0);
     }),
@@ -425,9 +456,9 @@ const CASES: &[Case] = &[
 #[test]
 fn all_renderers_agree_on_every_finding() {
     // A node in an unknown state has no group to render; see `faults_outside_any_group_reach_every_renderer`.
-    for cause in Problem::ALL
+    for cause in DiagnosisKind::ALL
         .iter()
-        .filter(|cause| **cause != Problem::StateUnknown)
+        .filter(|cause| **cause != DiagnosisKind::StateUnknown)
     {
         assert!(
             CASES.iter().any(|case| case.0 == *cause),
@@ -445,7 +476,7 @@ fn all_renderers_agree_on_every_finding() {
             verdict
                 .groups
                 .iter()
-                .filter(|it| it.grade() > Grade::Protected)
+                .filter(|it| it.grade() > Protection::Protected)
                 .count()
                 > 1,
             "{text}"
@@ -501,7 +532,7 @@ fn all_renderers_agree_on_every_finding() {
             "{text}"
         );
         assert!(
-            cause != Problem::Warning || verdict.warnings().concat().contains(words),
+            cause != DiagnosisKind::Warning || verdict.warnings().concat().contains(words),
             "{text}"
         );
         let mut checks = Report::default();
@@ -517,7 +548,10 @@ fn all_renderers_agree_on_every_finding() {
         );
         if matches!(
             cause,
-            Problem::NoMajority | Problem::NoRoom | Problem::TooFewVoters | Problem::SlowVoter
+            DiagnosisKind::NoMajority
+                | DiagnosisKind::NoRoom
+                | DiagnosisKind::TooFewVoters
+                | DiagnosisKind::SlowVoter
         ) {
             let forecast = predict(
                 &snapshot.config,
@@ -528,7 +562,7 @@ fn all_renderers_agree_on_every_finding() {
                 },
             );
             assert!(
-                forecast.contains(if cause == Problem::SlowVoter {
+                forecast.contains(if cause == DiagnosisKind::SlowVoter {
                     words
                 } else {
                     "no node would take over"

@@ -79,7 +79,7 @@ fn promises(snapshot: &mut Snapshot, view: &NodeView) -> Vec<bool> {
     assess(snapshot)
         .groups
         .iter()
-        .map(|it| it.grade() == Grade::Protected || !it.successors.is_empty())
+        .map(|it| it.grade() == Protection::Protected || !it.successors.is_empty())
         .collect()
 }
 

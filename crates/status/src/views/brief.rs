@@ -1,7 +1,7 @@
 //! Reduces the reasons of a group to its independent causes, each stated once.
 
 use crate::explanation::Explanation;
-use crate::verdict::{Assessment, Finding, Problem, is_intended, unique};
+use crate::verdict::{Assessment, Diagnosis, DiagnosisKind, is_intended, unique};
 use hotspare_core::eligibility::Cause;
 
 pub fn causes(assessment: &Assessment) -> Vec<String> {
@@ -44,11 +44,13 @@ pub fn causes(assessment: &Assessment) -> Vec<String> {
 }
 
 /// Returns whether `fault` has `reason` only as a consequence of another one, or of an operator's choice.
-fn is_secondary(assessment: &Assessment, fault: &Finding, reason: &Explanation) -> bool {
+fn is_secondary(assessment: &Assessment, fault: &Diagnosis, reason: &Explanation) -> bool {
     let is_among = |lines: &[Explanation]| lines.contains(reason);
-    let is_paused = assessment.faults().any(|it| it.cause == Problem::Paused);
+    let is_paused = assessment
+        .faults()
+        .any(|it| it.cause == DiagnosisKind::Paused);
     match fault.cause {
-        Problem::Paused => matches!(reason, Explanation::Text(text) if *text == fault.text),
+        DiagnosisKind::Paused => matches!(reason, Explanation::Text(text) if *text == fault.text),
         _ if is_paused && fault.reported.is_some_and(is_intended) => is_among(&fault.reasons),
         _ if fault.reported == Some(Cause::UnitStopped) => {
             is_among(&fault.reasons) && has_crashed(assessment, &reason.to_string())

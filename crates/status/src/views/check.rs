@@ -2,7 +2,7 @@
 
 use crate::assessment::assess;
 use crate::snapshot::Snapshot;
-use crate::verdict::{Assessment, Grade, Verdict};
+use crate::verdict::{Assessment, Protection, Verdict};
 use hotspare_daemon::print;
 use hotspare_os::prelude::*;
 use std::cmp::Reverse;
@@ -20,7 +20,7 @@ pub fn render(verdict: &Verdict) -> (Exit, String) {
     let line = |group: &Assessment| {
         (
             group.grade(),
-            if group.grade() == Grade::Protected {
+            if group.grade() == Protection::Protected {
                 group.headline()
             } else {
                 group.text()
@@ -45,11 +45,16 @@ fn unknown(text: &str) -> (Exit, String) {
 
 /// Puts the worst problem and the performance data on the first line, and other problems below it.
 fn format_plugin_output(
-    mut output: Vec<(Grade, String)>,
-    notes: Vec<(Grade, String)>,
+    mut output: Vec<(Protection, String)>,
+    notes: Vec<(Protection, String)>,
 ) -> (Exit, String) {
     let count = |grade| output.iter().filter(|(of, _)| *of == grade).count();
-    let [ok, degraded, down] = [Grade::Protected, Grade::Unprotected, Grade::Down].map(count);
+    let [ok, degraded, down] = [
+        Protection::Protected,
+        Protection::Unprotected,
+        Protection::Down,
+    ]
+    .map(count);
     let ok_summary = match output.as_slice() {
         [] => "no group has a service".into(),
         [(_, only)] => only.clone(),
@@ -57,9 +62,11 @@ fn format_plugin_output(
     };
 
     output.extend(notes);
-    output.retain(|(grade, _)| *grade > Grade::Protected);
+    output.retain(|(grade, _)| *grade > Protection::Protected);
     output.sort_by_key(|(grade, _)| Reverse(*grade));
-    let grade = output.first().map_or(Grade::Protected, |(worst, _)| *worst);
+    let grade = output
+        .first()
+        .map_or(Protection::Protected, |(worst, _)| *worst);
 
     let wrong: String = output
         .iter()
@@ -67,9 +74,9 @@ fn format_plugin_output(
         .collect();
     let (first, rest) = wrong.split_once('\n').unwrap_or((&ok_summary, ""));
     let word = match grade {
-        Grade::Protected => "OK",
-        Grade::Unprotected => "WARNING",
-        Grade::Down => "CRITICAL",
+        Protection::Protected => "OK",
+        Protection::Unprotected => "WARNING",
+        Protection::Down => "CRITICAL",
     };
     (
         grade.exit(),
@@ -88,9 +95,12 @@ mod tests {
 
     #[test]
     fn worst_problem_comes_first_and_pipes_are_escaped() {
-        let ok = || (Grade::Protected, "a runs".to_owned());
-        let down = (Grade::Down, "DOWN b runs nowhere\nwhy: x|y=1".to_owned());
-        let note = || vec![(Grade::Unprotected, "no vote".to_owned())];
+        let ok = || (Protection::Protected, "a runs".to_owned());
+        let down = (
+            Protection::Down,
+            "DOWN b runs nowhere\nwhy: x|y=1".to_owned(),
+        );
+        let note = || vec![(Protection::Unprotected, "no vote".to_owned())];
         assert_eq!(
             format_plugin_output(vec![ok()], vec![]),
             (

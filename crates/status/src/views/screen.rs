@@ -5,7 +5,7 @@ use super::json::votes;
 use crate::group::{CandidateState, GroupState};
 use crate::legacy::failed_subject;
 use crate::snapshot::{LinkSummary, Snapshot};
-use crate::verdict::{Assessment, Grade, Problem, Verdict};
+use crate::verdict::{Assessment, DiagnosisKind, Protection, Verdict};
 use hotspare_config::Config;
 use hotspare_ui::color::Paint;
 use hotspare_ui::format::span;
@@ -25,7 +25,7 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
     if let Some(unknown) = verdict.unknown() {
         text += &format!("{}\n", unknown.note());
     } else if answers.is_empty() {
-        let word = if verdict.grade() == Grade::Protected {
+        let word = if verdict.grade() == Protection::Protected {
             "OK"
         } else {
             "DEGRADED"
@@ -53,7 +53,8 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
 
     // The unknown state is shown above, and each group lists the general faults among its reasons.
     let notes = verdict.notes_where(|it| {
-        it.cause != Problem::StateUnknown && (it.grade == Grade::Protected || answers.is_empty())
+        it.cause != DiagnosisKind::StateUnknown
+            && (it.grade == Protection::Protected || answers.is_empty())
     });
     for note in notes {
         text += &note.replace('\n', "\n         ");
@@ -73,7 +74,7 @@ pub fn render_faults(verdict: &Verdict, colour: bool) -> String {
     let groups = verdict
         .groups
         .iter()
-        .filter(|group| group.grade() > Grade::Protected);
+        .filter(|group| group.grade() > Protection::Protected);
     let groups = groups.map(|group| lines(group, &group.reasons(), usize::MAX, colour));
     let text: String = groups
         .chain(verdict.ungrouped_faults().map(|fault| fault.note() + "\n"))
@@ -91,9 +92,9 @@ fn lines(
     let paint = Paint(colour);
     let word = format!("{:<8}", assessment.word());
     let word = match assessment.grade() {
-        Grade::Protected => paint.good(&word),
-        Grade::Unprotected => paint.warn(&word),
-        Grade::Down => paint.bad(&word),
+        Protection::Protected => paint.good(&word),
+        Protection::Unprotected => paint.warn(&word),
+        Protection::Down => paint.bad(&word),
     };
 
     let mut text = format!("{word} {}\n", assessment.headline());

@@ -1,7 +1,7 @@
 //! Tests of the in-sync set and its effect on eligibility (D0 to D5, D8).
 
 use super::fixture::*;
-use crate::lease::{Command, Input, LeaseConfig, PhaseName, ReplicaState, Verdict};
+use crate::lease::{Command, Input, LeaseConfig, PhaseName, ReplicaState, RequestOutcome};
 use crate::message::ToVoter;
 use crate::{Checkpoint, Epoch, InSyncSet, NodeId, NodeSet};
 
@@ -43,7 +43,7 @@ fn d0_first_primary_has_the_initial_replica() {
     let mut cluster = VirtualCluster::new(&[A, B], &[B], with_data);
     cluster.run(20_000);
     assert_eq!(cluster.primary_node(), None, "B has no data");
-    assert_eq!(cluster.ask(B, None), [Verdict::NotReady(B)]);
+    assert_eq!(cluster.ask(B, None), [RequestOutcome::NotReady(B)]);
     let cluster = led_by_a();
     let copies = recorded(&cluster);
     assert_eq!((copies.rev, copies.insync), (0, set(&[A])));
@@ -75,7 +75,7 @@ fn d0_volume_added_to_running_group() {
     );
     assert_eq!(
         cluster.ask(A, Some(B)),
-        [Verdict::NotReady(B)],
+        [RequestOutcome::NotReady(B)],
         "B has no data"
     );
     let generation = recorded(&cluster).generation;
@@ -110,7 +110,7 @@ fn d0_initial_replica_on_standby() {
         (cluster.primary_node(), ack_set(&cluster, B)),
         (Some(B), Some(set(&[B])))
     );
-    assert_eq!(cluster.ask(B, Some(A)), [Verdict::NotReady(A)]);
+    assert_eq!(cluster.ask(B, Some(A)), [RequestOutcome::NotReady(A)]);
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn checkpoint_carries_over_to_next_term() {
 #[test]
 fn handover_keeps_the_set_and_needs_in_sync_replica() {
     let mut cluster = led_by_a();
-    assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
+    assert_eq!(cluster.ask(A, Some(B)), [RequestOutcome::NotReady(B)]);
     cluster.input(A, Input::InSync(set(&[A, B])));
     cluster.run(800); // B learns of it
     cluster.ask(A, Some(B));
@@ -434,7 +434,7 @@ fn d5_applies_to_a_group_whose_data_was_removed_until_an_operator_confirms_it() 
     for removed in [None, Some(generation ^ 1)] {
         restart_without_data(&mut cluster, removed);
         assert_eq!(cluster.status(B).unconfigured_data, Some(generation));
-        assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
+        assert_eq!(cluster.ask(A, Some(B)), [RequestOutcome::NotReady(B)]);
     }
     restart_without_data(&mut cluster, Some(generation));
     assert_eq!(

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::NodeSet;
 use crate::eligibility::EligibilityImpact::{Ineligible, LastResort};
-use crate::lease::{Event, GateOutcome, Input, PhaseName, ReplicaState, Verdict};
+use crate::lease::{Event, GateOutcome, Input, PhaseName, ReplicaState, RequestOutcome};
 use crate::takeover::VoteEvidence;
 use crate::timetable::Timetable;
 use crate::voter::{VolatileState, Voter};
@@ -13,8 +13,8 @@ fn h11_restricted_standby_gets_no_handover_and_only_a_last_resort_takes_over() {
     for (effect, successor) in [(LastResort, Some(B)), (Ineligible, None)] {
         let mut cluster = VirtualCluster::led_by_a();
         cluster.input(B, Input::Restriction(Some(effect)));
-        assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
-        assert_eq!(cluster.ask(B, None), [Verdict::NotReady(B)]);
+        assert_eq!(cluster.ask(A, Some(B)), [RequestOutcome::NotReady(B)]);
+        assert_eq!(cluster.ask(B, None), [RequestOutcome::NotReady(B)]);
         cluster.leases.remove(&A);
         cluster.run(5000);
         assert_eq!(cluster.primary_node(), successor);
@@ -75,7 +75,10 @@ fn d5_switchover_to_a_just_dropped_replica_is_refused_without_stopping() {
     for asked_on in [A, B] {
         let mut cluster = replicated();
         cluster.input(A, Input::InSync(NodeSet::only(A)));
-        assert_eq!(cluster.ask(asked_on, Some(B)), [Verdict::NotReady(B)]);
+        assert_eq!(
+            cluster.ask(asked_on, Some(B)),
+            [RequestOutcome::NotReady(B)]
+        );
         assert_eq!(
             cluster.when(A, |event| matches!(event, Event::Yielding { .. })),
             None
@@ -120,7 +123,10 @@ fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
         cluster.stop(A, GateOutcome::Stopped);
         cluster.run(1000);
         assert_eq!(cluster.primary_node(), Some(A));
-        assert_eq!(cluster.last_answer().unwrap().2, Verdict::NotReady(B));
+        assert_eq!(
+            cluster.last_answer().unwrap().2,
+            RequestOutcome::NotReady(B)
+        );
     }
 }
 
@@ -139,7 +145,7 @@ fn switchover_outlasts_a_slow_stop() {
         cluster.run(1000);
         assert!(matches!(
             cluster.last_answer().unwrap().2,
-            Verdict::Held(_) | Verdict::HandedTo(B)
+            RequestOutcome::Held(_) | RequestOutcome::HandedTo(B)
         ));
     }
 }

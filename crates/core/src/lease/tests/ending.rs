@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::lease::{
-    BACKOFF_MAX, Command, Event, GateOutcome, Input, PhaseName, StopReason, Verdict,
+    BACKOFF_MAX, Command, Event, GateOutcome, Input, PhaseName, RequestOutcome, StopReason,
 };
 use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
 use crate::placement::GroupPlacement;
@@ -584,7 +584,7 @@ fn pause_does_not_block_switchover() {
             cluster
                 .last_answer()
                 .map(|(node, _, verdict)| (node, verdict)),
-            Some((A, Verdict::HandedTo(B)))
+            Some((A, RequestOutcome::HandedTo(B)))
         );
         assert!(cluster.status(B).paused);
     }
@@ -602,7 +602,7 @@ fn paused_switchover_to_dead_node_is_answered() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((A, Verdict::NotReady(B)))
+        Some((A, RequestOutcome::NotReady(B)))
     );
 }
 

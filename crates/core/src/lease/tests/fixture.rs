@@ -2,7 +2,7 @@
 
 pub use crate::virtual_cluster::{START, VirtualCluster, at};
 
-use crate::lease::{Command, Event, Input, LeaseConfig, LeaseTerm, Request, Verdict};
+use crate::lease::{Command, Event, Input, LeaseConfig, LeaseTerm, Request, RequestOutcome};
 use crate::message::ToVoter;
 use crate::timetable::Timetable;
 use crate::voter::{Register, VolatileState, Voter};
@@ -137,7 +137,7 @@ impl VirtualCluster {
     }
 
     /// Requests a switchover to `to` on `node`, and returns the immediate replies.
-    pub fn ask(&mut self, node: NodeId, to: Option<NodeId>) -> Vec<Verdict> {
+    pub fn ask(&mut self, node: NodeId, to: Option<NodeId>) -> Vec<RequestOutcome> {
         let before = self.answers.len();
         self.input(
             node,
@@ -153,7 +153,7 @@ impl VirtualCluster {
             .collect()
     }
 
-    pub fn last_answer(&self) -> Option<(NodeId, u64, Verdict)> {
+    pub fn last_answer(&self) -> Option<(NodeId, u64, RequestOutcome)> {
         self.answers.last().copied()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::NodeId;
-use crate::lease::{Input, PhaseName, Request, Verdict};
+use crate::lease::{Input, PhaseName, Request, RequestOutcome};
 
 /// Returns a cluster in which a switchover to B, requested on `node`, has been flushing for ten seconds.
 fn flushing(node: NodeId) -> VirtualCluster {
@@ -46,7 +46,7 @@ fn failed_flush_aborts_the_handover() {
             cluster
                 .answers
                 .iter()
-                .any(|(on, _, verdict)| (*on, *verdict) == (node, Verdict::FlushFailed(A)))
+                .any(|(on, _, verdict)| (*on, *verdict) == (node, RequestOutcome::FlushFailed(A)))
         );
     }
 }
@@ -60,7 +60,7 @@ fn losing_the_successor_aborts_the_handover() {
     assert_eq!(cluster.phase(A), PhaseName::Held);
     assert_eq!(
         cluster.answers.last().map(|(.., verdict)| *verdict),
-        Some(Verdict::NotReady(B))
+        Some(RequestOutcome::NotReady(B))
     );
 }
 

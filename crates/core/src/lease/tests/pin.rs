@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::lease::{
     Command, FenceConfig, Input, Lease, LeaseConfig, PhaseName, PinRecord, ReplicaState,
-    TakeoverRefusal, Verdict,
+    RequestOutcome, TakeoverRefusal,
 };
 use crate::message::{FromVoter, Pause, PeerMessage, Pin, ToVoter};
 use crate::voter::{Register, VolatileState, Voter};
@@ -349,7 +349,7 @@ fn p8_a_takeover_needs_a_silent_primary() {
         cluster.run(5000);
         assert_eq!(
             cluster.last_answer().map(|(.., verdict)| verdict),
-            Some(Verdict::Held(Epoch(2)))
+            Some(RequestOutcome::Held(Epoch(2)))
         );
         assert_eq!(cluster.primary_node(), Some(B));
         assert_ne!(cluster.leases[&B].pin_status().promised_to, Some(A));

@@ -4,7 +4,7 @@ use super::fixture::*;
 use crate::ballot::Ballot;
 use crate::lease::view::LeaseView;
 use crate::lease::{
-    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, PhaseName, Request, Verdict,
+    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, PhaseName, Request, RequestOutcome,
 };
 use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, SendTime};
 use crate::timetable::Timetable;
@@ -94,7 +94,7 @@ fn the_successors_gate_waits_when_the_lease_comes() {
         cluster
             .answers
             .iter()
-            .any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))))
+            .any(|(node, _, verdict)| (*node, *verdict) == (B, RequestOutcome::Held(Epoch(2))))
     );
     assert!(!cluster.status(B).expects && !forgotten(&cluster, B));
 }
@@ -129,7 +129,7 @@ fn cancelled_handover_sends_no_request() {
             cluster
                 .last_answer()
                 .map(|(node, _, verdict)| (node, verdict)),
-            Some((B, Verdict::Lost))
+            Some((B, RequestOutcome::Lost))
         );
         assert!(
             cluster.primary_node() == Some(A) && !has_asked(&cluster),
@@ -164,7 +164,7 @@ fn gate_that_was_started_early_sends_no_request_after_a_restart() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((B, Verdict::Lost))
+        Some((B, RequestOutcome::Lost))
     );
     assert!(!has_asked(&cluster) && !cluster.leases[&B].has_prestart());
 }
@@ -212,7 +212,7 @@ fn an_announced_gate_stops_when_a_third_node_is_primary() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((B, Verdict::Lost))
+        Some((B, RequestOutcome::Lost))
     );
     let refused = cluster
         .reported(B)
@@ -255,7 +255,7 @@ fn a_request_and_the_gate_that_is_started_for_it_get_one_answer() {
     let held = cluster
         .answers
         .iter()
-        .filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
+        .filter(|(node, _, verdict)| (*node, *verdict) == (B, RequestOutcome::Held(Epoch(2))));
     assert_eq!(held.count(), 2);
 
     let mut cluster = slow_to_stop();
@@ -271,7 +271,7 @@ fn a_request_and_the_gate_that_is_started_for_it_get_one_answer() {
     let held = cluster
         .answers
         .iter()
-        .filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
+        .filter(|(node, _, verdict)| (*node, *verdict) == (B, RequestOutcome::Held(Epoch(2))));
     assert_eq!(held.count(), 2);
 }
 
@@ -310,7 +310,7 @@ fn a_role_that_is_stopped_by_hand_is_announced_to_the_next_once() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((B, Verdict::Lost))
+        Some((B, RequestOutcome::Lost))
     );
     cluster.input(B, Input::Standby(true));
     cluster.input(A, Input::Standby(true));
@@ -391,7 +391,7 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
         cluster
             .answers
             .iter()
-            .any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))))
+            .any(|(node, _, verdict)| (*node, *verdict) == (B, RequestOutcome::Held(Epoch(2))))
     );
     assert!(!cluster.status(B).expects && !forgotten(&cluster, B));
     assert_eq!(prepared(&cluster, C), 0, "it is not its turn");
@@ -464,7 +464,7 @@ fn a_gate_goes_again_when_the_holder_has_renewed_after_all() {
             cluster
                 .last_answer()
                 .map(|(node, _, verdict)| (node, verdict)),
-            Some((B, Verdict::Lost))
+            Some((B, RequestOutcome::Lost))
         );
         assert!(
             !cluster.status(B).expects && !has_asked(&cluster),

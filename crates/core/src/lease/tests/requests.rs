@@ -1,7 +1,7 @@
 //! Tests of operator requests (H9).
 
 use super::fixture::*;
-use crate::lease::{Event, GateOutcome, Input, PhaseName, Request, StopReason, Verdict};
+use crate::lease::{Event, GateOutcome, Input, PhaseName, Request, RequestOutcome, StopReason};
 use crate::message::{PeerMessage, SwitchoverReply};
 use crate::{Epoch, NodeId};
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn asked_by(node: NodeId, to: NodeId, how: &VirtualCluster) -> bool {
 #[test]
 fn switchover_picks_best_standby_without_waiting_for_expiry() {
     let mut cluster = VirtualCluster::led_by_a();
-    assert_eq!(cluster.ask(A, None), [Verdict::HandedTo(B)]);
+    assert_eq!(cluster.ask(A, None), [RequestOutcome::HandedTo(B)]);
     cluster.run(5);
     assert_eq!(
         (cluster.primary_node(), cluster.acquired(B)),
@@ -35,7 +35,7 @@ fn switchover_picks_best_standby_without_waiting_for_expiry() {
     );
     assert_eq!(
         cluster.ask(A, None),
-        [Verdict::Held(Epoch(3))],
+        [RequestOutcome::Held(Epoch(3))],
         "A requests the lease back from B"
     );
 }
@@ -54,14 +54,14 @@ fn request_is_forwarded_to_holder() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((C, Verdict::HandedTo(B)))
+        Some((C, RequestOutcome::HandedTo(B)))
     );
-    assert_eq!(cluster.ask(C, None), [Verdict::Held(Epoch(3))]);
+    assert_eq!(cluster.ask(C, None), [RequestOutcome::Held(Epoch(3))]);
     cluster.run(1000);
     assert_eq!(cluster.primary_node(), Some(C));
     assert_eq!(
         cluster.ask(C, Some(C)),
-        [Verdict::Held(Epoch(3))],
+        [RequestOutcome::Held(Epoch(3))],
         "C is already primary"
     );
 }
@@ -71,11 +71,11 @@ fn refused_request_reports_reason() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(B, Input::Standby(false));
     cluster.run(500);
-    assert_eq!(cluster.ask(A, None), [Verdict::NoSuccessor]);
-    assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
-    assert_eq!(cluster.ask(B, None), [Verdict::NotStandby]);
+    assert_eq!(cluster.ask(A, None), [RequestOutcome::NoSuccessor]);
+    assert_eq!(cluster.ask(A, Some(B)), [RequestOutcome::NotReady(B)]);
+    assert_eq!(cluster.ask(B, None), [RequestOutcome::NotStandby]);
     assert!(cluster.reported(A).contains(&Event::RequestRefused {
-        verdict: Verdict::NotReady(B)
+        verdict: RequestOutcome::NotReady(B)
     }));
     assert_eq!(cluster.primary_node(), Some(A), "the primary is unchanged");
 }
@@ -86,10 +86,10 @@ fn starting_or_yielding_holder_is_busy() {
     cluster.run(500);
     assert_eq!(
         cluster.ask(A, Some(B)),
-        [Verdict::HolderBusy(A)],
+        [RequestOutcome::HolderBusy(A)],
         "its role is starting"
     );
-    assert_eq!(cluster.ask(B, None), [Verdict::HolderBusy(A)]);
+    assert_eq!(cluster.ask(B, None), [RequestOutcome::HolderBusy(A)]);
     let incarnation_id = cluster.status(A).lease_term.unwrap().incarnation;
     cluster.input(A, Input::Claimed(incarnation_id));
     cluster.input(A, Input::RoleUp(incarnation_id));
@@ -97,10 +97,10 @@ fn starting_or_yielding_holder_is_busy() {
     assert_eq!(cluster.phase(A), PhaseName::Yielding);
     assert_eq!(
         cluster.ask(A, Some(B)),
-        [Verdict::Superseded, Verdict::HolderBusy(A)]
+        [RequestOutcome::Superseded, RequestOutcome::HolderBusy(A)]
     );
     cluster.input(A, Input::Abandoned);
-    assert_eq!(cluster.ask(A, Some(A)), [Verdict::Stopping]);
+    assert_eq!(cluster.ask(A, Some(A)), [RequestOutcome::Stopping]);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn repeated_request_is_granted_and_conflicting_one_is_busy() {
 }
 
 /// Runs `prepare`, makes a request on B and returns the verdict and its delay.
-fn answered(prepare: impl Fn(&mut VirtualCluster), ms: u64) -> Option<(u64, Verdict)> {
+fn answered(prepare: impl Fn(&mut VirtualCluster), ms: u64) -> Option<(u64, RequestOutcome)> {
     let mut cluster = VirtualCluster::led_by_a();
     prepare(&mut cluster);
     let began = cluster.ms();
@@ -182,7 +182,7 @@ fn stalled_request_times_out() {
     .unwrap();
     assert_eq!(
         alone.1,
-        Verdict::NoQuorum {
+        RequestOutcome::NoQuorum {
             answering: 0,
             voters: 3
         }
@@ -197,7 +197,7 @@ fn stalled_request_times_out() {
         cluster.leases.get_mut(&A).unwrap().config.candidates = vec![A];
     };
     let silent = answered(mute, 5000).unwrap();
-    assert_eq!(silent.1, Verdict::HolderSilent(A));
+    assert_eq!(silent.1, RequestOutcome::HolderSilent(A));
     assert!(
         (2400..2700).contains(&silent.0),
         "two leases: {} ms",
@@ -211,7 +211,7 @@ fn stalled_request_times_out() {
     cluster.run(119_000);
     assert_eq!(cluster.last_answer(), None);
     cluster.run(3000);
-    assert_eq!(cluster.last_answer().unwrap().2, Verdict::TimedOut);
+    assert_eq!(cluster.last_answer().unwrap().2, RequestOutcome::TimedOut);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn free_lease_does_not_satisfy_request_for_absent_node() {
     cluster.ask(A, Some(B));
     cluster.run(3000);
     let (node, ms, verdict) = cluster.last_answer().unwrap();
-    assert_eq!((node, verdict), (A, Verdict::NotReady(B)));
+    assert_eq!((node, verdict), (A, RequestOutcome::NotReady(B)));
     assert!(
         (2200..2700).contains(&ms),
         "a lease after it was made: {ms}"
@@ -251,7 +251,7 @@ fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((B, Verdict::Held(Epoch(2))))
+        Some((B, RequestOutcome::Held(Epoch(2))))
     );
     cluster.input(
         A,
@@ -286,7 +286,7 @@ fn request_ends_backoff() {
         !cluster.status(B).peers[0].ready,
         "a node that is backing off is not ready"
     );
-    assert_eq!(cluster.ask(A, None), [Verdict::Held(Epoch(3))]);
+    assert_eq!(cluster.ask(A, None), [RequestOutcome::Held(Epoch(3))]);
     assert_eq!(cluster.status(A).backoff_left, None);
 }
 
@@ -301,7 +301,7 @@ fn lease_loss_during_request_is_reported() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((B, Verdict::Lost))
+        Some((B, RequestOutcome::Lost))
     );
 }
 
@@ -322,7 +322,7 @@ fn takeover_by_third_node_fails_only_granted_request() {
         cluster
             .last_answer()
             .map(|(node, _, verdict)| (node, verdict)),
-        Some((C, Verdict::Lost))
+        Some((C, RequestOutcome::Lost))
     );
     cluster.partitioned.insert(B); // the holder that C sends its request to
     cluster.input(
@@ -376,7 +376,7 @@ fn takeover_by_third_node_fails_only_granted_request() {
     );
     assert_eq!(
         cluster.last_answer().map(|(.., verdict)| verdict),
-        Some(Verdict::HolderBusy(B))
+        Some(RequestOutcome::HolderBusy(B))
     );
 }
 
@@ -421,7 +421,7 @@ fn one_voter_of_three_is_no_quorum() {
     cluster.run(3000);
     assert_eq!(
         cluster.last_answer().map(|(.., verdict)| verdict),
-        Some(Verdict::NoQuorum {
+        Some(RequestOutcome::NoQuorum {
             answering: 1,
             voters: 3
         })
@@ -464,7 +464,7 @@ fn role_with_hung_start_can_be_switched_over() {
             A,
             Input::Claimed(cluster.status(A).lease_term.unwrap().incarnation),
         );
-        assert_eq!(cluster.ask(asks, Some(B)), [Verdict::HolderBusy(A)]);
+        assert_eq!(cluster.ask(asks, Some(B)), [RequestOutcome::HolderBusy(A)]);
         cluster.run(15_000);
         assert_eq!(
             cluster.phase(A),
