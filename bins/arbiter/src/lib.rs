@@ -5,9 +5,6 @@
 //! Each iteration waits for one datagram, status request, signal or timer. It passes a datagram to the cluster that
 //! owns it, runs the timers of all clusters, and then sends the replies.
 
-#[macro_use]
-extern crate hotspare_os;
-
 mod args;
 mod cluster;
 mod digests;

@@ -60,7 +60,7 @@ pub fn main() -> ExitCode {
                 .filter(|file| file.exists())
                 .filter_map(|file| active_config::load_admitted(file).err())
             {
-                hotspare_daemon::eprintln!("hotspare: warning: {refusal}");
+                hotspare_daemon::say_error!("hotspare: warning: {refusal}");
             }
             let all: Result<Vec<_>, _> = files.iter().map(|file| status(file)).collect();
             say!("{:#}", serde_json::json!(all?));

@@ -2,9 +2,6 @@
 //!
 //! Each command takes its parsed arguments, calls a library and renders the result.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod commands;
 
 use commands::{

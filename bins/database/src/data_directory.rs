@@ -1,6 +1,7 @@
 //! Repairs or replaces a data directory so that half-repaired data never starts and old data is kept (U8).
 
 use crate::process::{self, Owner, parent};
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -145,7 +146,7 @@ pub fn place_for_old_data(owner: &Owner, path: impl Fn(&str) -> PathBuf) -> Resu
         "original"
     });
     owner.remove(&old)?;
-    eprintln!("keeping the previous data in {}", old.display());
+    say_error!("keeping the previous data in {}", old.display());
     Ok(old)
 }
 

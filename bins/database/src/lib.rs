@@ -7,9 +7,6 @@
 //! that changes the in-sync set. A standby compares its data with the voters' record and reports to the lease client
 //! whether it is eligible.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod adapter;
 mod args;
 mod cluster;
@@ -32,6 +29,7 @@ mod watcher;
 use args::{Args, Command};
 use cluster::GroupClient;
 use hotspare_daemon::run;
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use std::process::ExitCode;
 use unit::Unit;

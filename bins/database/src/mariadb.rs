@@ -33,6 +33,7 @@ use crate::watcher::Watcher;
 use client::{CREATE_STAMP_TABLE, Client, SELECT_STAMP, Values};
 use gtid::Position;
 use hotspare_core::eligibility::Reason;
+use hotspare_daemon::say_error;
 use hotspare_ipc::replica::Inspection;
 use hotspare_os::prelude::*;
 use instance::{Instance, password};
@@ -158,7 +159,7 @@ impl Mariadb {
         if origin == Origin::Standby
             && let Some(cause) = self.divergence(state)?
         {
-            eprintln!("{cause}, so this standby needs a clone");
+            say_error!("{cause}, so this standby needs a clone");
             saved::save_relay_logs(&self.instance)?;
             origin = Origin::Incomplete;
             self.set_origin(origin)?;
@@ -201,7 +202,7 @@ impl Mariadb {
         {
             return Ok(false);
         }
-        eprintln!(
+        say_error!(
             "a local session has written to it since its crash, so this server needs a clone"
         );
         self.set_origin(Origin::Incomplete).map(|()| true)
@@ -364,7 +365,7 @@ impl Adapter for Mariadb {
                 .owner
                 .access(&log, |log| std::fs::rename(log, kept))?;
         }
-        eprintln!(
+        say_error!(
             "keeping the binary log as {}/released-bin.*",
             instance.data.display()
         );
@@ -670,7 +671,7 @@ impl Adapter for Mariadb {
                 && connection.is_some()
                 && let Err(failure) = self.complete_replicated_commits(&cluster.peers[0], &answer)
             {
-                eprintln!("cannot complete the commits that {node} has applied: {failure}");
+                say_error!("cannot complete the commits that {node} has applied: {failure}");
             }
             replication.connections.extend(connection);
         } else {
@@ -716,10 +717,10 @@ impl Adapter for Mariadb {
         self.grant(&standby, "localhost", LOCAL_PRIVILEGES)?;
         let instance = Instance::locate(&self.instance.unit.0)?;
         let cluster = cluster.clone();
-        eprintln!("sending a backup to {}", standby.name);
+        say_error!("sending a backup to {}", standby.name);
         std::thread::spawn(move || {
             if let Err(failure) = donor::send(&instance, &cluster, &standby) {
-                eprintln!("cannot send a backup to {}: {failure}", standby.name);
+                say_error!("cannot send a backup to {}: {failure}", standby.name);
             }
         });
         Ok(())

@@ -9,6 +9,7 @@ use crate::disk_probe::DiskProbe;
 use crate::settings::differences;
 use crate::{listeners, select};
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::say_error;
 use hotspare_ipc::replica::{Inspection, ReplicaAction};
 use hotspare_os::prelude::*;
 use std::sync::mpsc::{Sender, channel};
@@ -161,7 +162,7 @@ impl Monitor<'_> {
         self.unusable_rounds = unusable_rounds + 1;
         if record.primary && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX && cluster.has_successor()
         {
-            eprintln!("failing over: {problem}");
+            say_error!("failing over: {problem}");
             cluster.give_up()?;
         }
         Ok(vec![not_serving(role, problem)])

@@ -15,6 +15,7 @@ use crate::disk_probe::DiskProbe;
 use crate::{error, select};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::notify;
+use hotspare_daemon::say_error;
 use hotspare_ipc::replica::{
     PeerProgress, ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord, SyncState,
 };
@@ -95,7 +96,7 @@ pub fn run(cluster: GroupClient) -> Result {
 
         let text = failure.to_string();
         if logged != text {
-            eprintln!("{text}");
+            say_error!("{text}");
             notify::status(&text);
             logged = text;
         }
@@ -249,9 +250,10 @@ impl Primary {
         }
 
         self.outage.send(Vec::new());
-        eprintln!(
+        say_error!(
             "{} is writable in epoch {}",
-            self.cluster.unit, self.record.epoch
+            self.cluster.unit,
+            self.record.epoch
         );
         notify::ready("no standby is in sync");
         if !std::mem::replace(&mut self.ready, true) {
@@ -299,7 +301,7 @@ impl Primary {
         match step {
             Step::Drop { node, in_sync } => {
                 self.ensure_writes_complete()?;
-                eprintln!("{node} has stopped replicating; removing it from the in-sync set");
+                say_error!("{node} has stopped replicating; removing it from the in-sync set");
                 self.record(&in_sync, self.record.stamp)?;
                 self.adapter.set_wait(&self.wait(members.awaited()))?;
             }
@@ -342,7 +344,7 @@ impl Primary {
         let record = self.vote(|client| client.record(epoch, &set, stamp, VOTE_TIMEOUT))?;
         if record.in_sync != self.record.in_sync {
             let text = format!("in sync: {}", record.in_sync.join(", "));
-            eprintln!("{text}");
+            say_error!("{text}");
             notify::status(&text);
         }
         self.record = record;

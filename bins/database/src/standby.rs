@@ -8,6 +8,7 @@ use crate::adapter::{Adapter, Observation};
 use crate::cluster::{GroupClient, LeaseClient, Peer, runtime_file};
 use crate::data_directory::is_full;
 use crate::select;
+use hotspare_daemon::say_error;
 use hotspare_ipc::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
@@ -206,7 +207,7 @@ impl Standby<'_> {
             return Ok(());
         }
         self.restarted_at = Some(Instant::now());
-        eprintln!("restarting {}, which {why}", self.cluster.unit);
+        say_error!("restarting {}, which {why}", self.cluster.unit);
         self.cluster.unit.restart()
     }
 
@@ -224,7 +225,7 @@ impl Standby<'_> {
 
     fn note(&mut self, obstacle: String) {
         if self.obstacle.as_ref() != Some(&obstacle) {
-            eprintln!("{obstacle}");
+            say_error!("{obstacle}");
         }
         self.obstacle = Some(obstacle);
     }
@@ -382,16 +383,16 @@ impl Standby<'_> {
         let mut report = |text: String| drop(self.leased.report_fitness(Some(text)));
 
         if rewind {
-            eprintln!("rewinding to the history of {name}");
+            say_error!("rewinding to the history of {name}");
             report(format!("it is rewinding to the history of {name}"));
             self.rewound = true;
             match self.adapter.rewind(cluster, primary) {
                 Ok(()) => return Ok(()),
-                Err(failure) => eprintln!("cannot rewind: {failure}"),
+                Err(failure) => say_error!("cannot rewind: {failure}"),
             }
         }
 
-        eprintln!("cloning from {name}");
+        say_error!("cloning from {name}");
         let mut progress = |percent| report(format!("it is cloning from {name}, {percent} %"));
         progress(0);
         let cloned = self.adapter.clone_from(cluster, primary, &mut progress);
@@ -399,7 +400,7 @@ impl Standby<'_> {
         if cloned.is_ok() {
             self.cloned_for = Some(symptom);
         } else {
-            eprintln!(
+            say_error!(
                 "delaying the next clone by {} s",
                 self.repair_delay.as_secs()
             );

@@ -2,6 +2,7 @@
 
 use crate::error;
 use crate::process::Owner;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_os::process::one_line;
 use hotspare_os::systemctl;
@@ -118,7 +119,7 @@ impl Unit {
     /// Kills the unit if it is stopping and does nothing.
     pub fn kill_unless_busy(&self) {
         if !self.is_busy() && self.state().is_ok_and(|state| state == "deactivating") {
-            eprintln!("killing {self}, which does not stop");
+            say_error!("killing {self}, which does not stop");
             let _ = self.control("kill --signal=KILL"); // fails if it has just stopped
         }
     }

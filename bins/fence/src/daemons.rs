@@ -5,6 +5,7 @@
 //! still sending.
 
 use hotspare_config::{Config, FenceProofKind};
+use hotspare_daemon::say_error;
 use hotspare_ipc::status::links::LinkStatus;
 use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, Trigger};
 use hotspare_os::paths::HEARTBEAT;
@@ -148,7 +149,7 @@ impl FenceAction {
         let reply = call(&ControlRequest::Fence { node: node.into() });
         match reply.map_err(|error| Failure::new(Exit::Unavailable, error))? {
             (client, ControlReply::Done { text }) => {
-                eprintln!("hotspare-fence: {text}");
+                say_error!("hotspare-fence: {text}");
                 Ok(Self(client))
             }
             (_, ControlReply::Error { reason, .. }) => fail!(Unavailable, "{reason}"),
@@ -167,7 +168,7 @@ impl FenceAction {
             Ok(other) => format!("unexpected reply from the lease client: {other:?}"),
             Err(error) => format!("cannot report the result to the lease client: {error}"),
         };
-        eprintln!("hotspare-fence: {text}");
+        say_error!("hotspare-fence: {text}");
     }
 }
 

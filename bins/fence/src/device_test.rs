@@ -6,6 +6,7 @@ use crate::{devices, log, metadata, miswired, plan};
 use hotspare_config::{Config, FenceKind, Node};
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_daemon::{Priority, clock, message_id};
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::FenceTest;
 use hotspare_os::atomic_file;
 use hotspare_os::paths::FENCE_TESTS;
@@ -79,7 +80,7 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
         .and_then(|()| atomic_file::write(&path, text.as_bytes(), 0o644));
     if let Err(error) = written {
         let _ = std::fs::remove_file(&path); // An earlier result must not stand in for this one.
-        eprintln!(
+        say_error!(
             "hotspare-fence: cannot save the result for `hotspare status` in {}: {error}",
             path.display()
         );
@@ -155,7 +156,7 @@ fn test_device(
             result.is_err(),
         )
     {
-        eprintln!("hotspare-fence: cannot save the result in {FENCE_TESTS}: {error}");
+        say_error!("hotspare-fence: cannot save the result in {FENCE_TESTS}: {error}");
     }
     result
 }

@@ -3,9 +3,6 @@
 //!
 //! There is no main loop. Each invocation runs one command, such as a fence action, and exits.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod daemons;
 mod device;
@@ -26,6 +23,7 @@ use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, FenceProofKind, Node};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::{Priority, identity, journal, message_id, run, strip_controls};
+use hotspare_daemon::{say, say_error};
 use hotspare_os::paths::FENCE_TESTS;
 use hotspare_os::prelude::*;
 use pill::PillDisk;
@@ -155,7 +153,7 @@ fn log_and_print(id: &str, priority: Priority, message: String, fields: &[(&str,
 
 fn log(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
     if let Err(error) = journal::record_operator_action(id, priority, message, fields) {
-        eprintln!("hotspare-fence: cannot write to the journal: {error}");
+        say_error!("hotspare-fence: cannot write to the journal: {error}");
     }
 }
 
@@ -174,7 +172,7 @@ fn off(config: &Config, node: &Node) -> Result<Exit> {
     };
 
     let action = FenceAction::begin(name).inspect_err(|why| {
-        eprintln!("hotspare-fence: fencing will not shorten the failover: {why}")
+        say_error!("hotspare-fence: fencing will not shorten the failover: {why}")
     });
     let miswired = miswired::levels(Path::new(FENCE_TESTS), node);
     let mut trusted = devices(config, node);

@@ -4,6 +4,7 @@ use crate::reservation::disk::Disk;
 use crate::reservation::{self, LeaseGuarded, Reservations};
 use hotspare_config::Config;
 use hotspare_daemon::clock;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::page::{LeaseState, LeaseWatch};
 use hotspare_os::prelude::*;
 use std::path::Path;
@@ -29,7 +30,7 @@ pub fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> R
 
     disk.invalidate_cache()?;
     for why in disk.update_multipathd(own) {
-        eprintln!("hotspare-fence: {shown}: {why}");
+        say_error!("hotspare-fence: {shown}: {why}");
     }
 
     let from = if claimed.preempted.is_empty() {
@@ -39,7 +40,7 @@ pub fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> R
     };
     say!("{shown}: reserved for {me} (preempted: {from})");
     for key in claimed.foreign_keys {
-        eprintln!(
+        say_error!(
             "hotspare-fence: {shown}: the key {key:#x} also has write access but belongs to no configured node\n\
              If it is left over from a removed node, preempt it with sg_persist or nvme resv-acquire."
         );

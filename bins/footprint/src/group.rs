@@ -2,6 +2,7 @@
 
 use super::manifest::{Assembler, Manifest};
 use hotspare_config::Group;
+use hotspare_daemon::say_error;
 use hotspare_daemon::strip_controls;
 use hotspare_footprint::accesses::Accesses;
 use hotspare_footprint::files::{self, Survey};
@@ -102,7 +103,7 @@ impl GroupMonitor {
         for text in findings.faults.iter_mut().chain(&mut findings.notices) {
             *text = strip_controls(text);
             if !self.findings.faults.contains(text) && !self.findings.notices.contains(text) {
-                eprintln!("{}: {text}", group.name);
+                say_error!("{}: {text}", group.name);
             }
         }
         self.findings = findings;

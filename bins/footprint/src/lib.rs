@@ -1,8 +1,5 @@
 //! hotspare-footprint: learns which files the services of each group use, and compares them between the candidates.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod group;
 mod manifest;

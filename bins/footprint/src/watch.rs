@@ -235,6 +235,7 @@ impl Watcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_daemon::say_error;
     use hotspare_footprint::learned::Learned;
     use hotspare_os::process::run;
     use nix::sched::{CloneFlags, unshare};
@@ -244,7 +245,7 @@ mod tests {
     fn watcher() -> Option<Watcher> {
         match Watcher::new() {
             Err(errno @ (Errno::EPERM | Errno::ENOSYS)) => {
-                eprintln!("skipped: fanotify is unavailable: {errno}");
+                say_error!("skipped: fanotify is unavailable: {errno}");
                 None
             }
             result => Some(result.unwrap()),
@@ -386,7 +387,7 @@ mod tests {
                 Path::new("/"),
             ) == Err(Errno::EINVAL)
             {
-                return eprintln!("skipped: muting requires Linux 6.0");
+                return say_error!("skipped: muting requires Linux 6.0");
             }
             watcher
                 .watch(

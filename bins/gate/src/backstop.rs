@@ -9,6 +9,7 @@ use crate::systemd::unit_name;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Timestamp, Timetable};
 use hotspare_daemon::alarm::Timer;
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, cgroup, clock, message_id};
 use hotspare_ipc::gate_files::{external_cgroups, file, open_file};
 use hotspare_ipc::page::PageReader;
@@ -112,7 +113,7 @@ fn kill_group(group: &str, term: &LeaseTerm) {
 
     let listed: Vec<_> = listed.lines().flat_map(str::parse).collect();
     if let Err(failure) = Addresses::new(&listed).and_then(|mut addresses| addresses.sweep()) {
-        eprintln!("{failure}");
+        say_error!("{failure}");
     }
     let text = "the lease expired and the gate did not act; killed it and the group";
     crate::guard::log(group, term, message_id::GATE_KILL, Priority::Error, text);

@@ -2,6 +2,7 @@
 
 use crate::systemd::{self, query_units, unit_name};
 use hotspare_daemon::notify;
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use std::time::Duration;
 

@@ -4,9 +4,6 @@
 //! `hotspare-leased` only advances the deadline on the shared lease page. `guard` enforces the deadline, and `prove`
 //! verifies afterwards that the group has stopped.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod addresses;
 mod args;
 mod backstop;
@@ -33,6 +30,7 @@ use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::page::PageReader;
 use hotspare_ipc::{Client, ControlReply, ControlRequest, gate_files, mount_point};
 use hotspare_os::invocation::LastInvocation;
@@ -185,7 +183,7 @@ fn guard(args: &Args) -> Result<Exit> {
         0o644,
     )?;
     if let Err(error) = prove::save_config(args) {
-        eprintln!(
+        say_error!(
             "cannot keep a copy of {}: {error}, proceeding",
             args.config.display()
         );
@@ -195,7 +193,7 @@ fn guard(args: &Args) -> Result<Exit> {
     }
 
     if let Err(error) = hotspare_address::nonlocal_bind::allow_bind(&args.address) {
-        eprintln!(
+        say_error!(
             "cannot let services bind to the group's addresses in advance: {error}, proceeding"
         );
     }
@@ -242,7 +240,7 @@ fn guard(args: &Args) -> Result<Exit> {
 
 fn lock_memory() {
     if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
-        eprintln!("cannot lock memory: {error}, proceeding");
+        say_error!("cannot lock memory: {error}, proceeding");
     }
 }
 

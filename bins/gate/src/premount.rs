@@ -4,6 +4,7 @@ mod tmpfiles;
 
 use crate::args::Args;
 use hotspare_daemon::foreign_mounts::MountTable;
+use hotspare_daemon::say_error;
 use hotspare_daemon::shell_quote;
 use hotspare_ipc::mount_point;
 use hotspare_os::prelude::*;
@@ -50,7 +51,7 @@ fn check(group: &str, device: &Path, kind: &str) -> Result {
                     {group}\n  {program} {name}\n  hotspare volume repair --done {group}"
         ),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            eprintln!("{program} is not installed; mounting {name} without a check");
+            say_error!("{program} is not installed; mounting {name} without a check");
             Ok(())
         }
         Err(error) => fail!(OsErr, "cannot run {program}: {error}"),

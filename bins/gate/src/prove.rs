@@ -10,6 +10,7 @@ use crate::{replica, seal};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, active_config, clock, message_id, notify};
 use hotspare_ipc::gate_files::{self, file, open_file};
 use hotspare_ipc::page::PageReader;
@@ -75,7 +76,7 @@ pub fn during_stop(args: &Args) {
         return;
     }
     if let Err(failure) = prove(args, GateExit::Stopped, false) {
-        eprintln!("{failure}; ExecStopPost tries again");
+        say_error!("{failure}; ExecStopPost tries again");
     }
 }
 
@@ -113,7 +114,7 @@ fn request_reload_if_stale(args: &Args) {
         && let Err(error) = fs::create_dir_all(STALE)
             .and_then(|()| fs::write(Path::new(STALE).join(&args.group), ""))
     {
-        eprintln!("cannot request a reload of the units: {error}\nRun: systemctl daemon-reload");
+        say_error!("cannot request a reload of the units: {error}\nRun: systemctl daemon-reload");
     }
 }
 
@@ -292,7 +293,7 @@ fn unclaim(group: &str) -> Result<Exit> {
 /// processed its exit, which also acts as a barrier.
 fn close(group: &str) {
     if fs::remove_file(open_file(group)).is_ok() && !notify::barrier(1000) {
-        eprintln!("systemd did not respond within one second, proceeding");
+        say_error!("systemd did not respond within one second, proceeding");
     }
 }
 
@@ -307,9 +308,9 @@ fn send_proof(group: &str, proof: StopProof) {
     });
     match reply {
         Ok(ControlReply::Done { .. }) => {}
-        Ok(other) => eprintln!("hotspare-leased rejected the stop confirmation: {other:?}"),
+        Ok(other) => say_error!("hotspare-leased rejected the stop confirmation: {other:?}"),
         Err(error) => {
-            eprintln!(
+            say_error!(
                 "cannot notify hotspare-leased: {error}; it will read the stop confirmation from {GATES}"
             )
         }

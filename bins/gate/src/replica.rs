@@ -7,6 +7,7 @@ use crate::args::Args;
 use crate::slice::Slice;
 use hotspare_config::Group;
 use hotspare_daemon::cgroup;
+use hotspare_daemon::say_error;
 use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, systemctl};
@@ -55,7 +56,7 @@ pub fn stop(args: &Args) -> Result<Exit> {
         .run_within(STOP_TIMEOUT)
         .with_exit(Exit::OsErr)?;
     if stopped.is_none() {
-        eprintln!(
+        say_error!(
             "{unit} did not stop within {} s and will be killed",
             STOP_TIMEOUT.as_secs()
         );
@@ -71,7 +72,7 @@ pub fn restart(args: &Args) {
     };
     // The job is refused during a shutdown, and systemctl logs why.
     if let Err(error) = systemctl::command("restart --no-block", &[unit]).status() {
-        eprintln!("cannot restart {unit}: cannot run systemctl: {error}");
+        say_error!("cannot restart {unit}: cannot run systemctl: {error}");
     }
     let _ = std::fs::remove_file(list(args));
 }

@@ -2,6 +2,7 @@
 
 use crate::systemd::{self, target_dependencies, unit_name};
 use hotspare_daemon::clock;
+use hotspare_daemon::say;
 use hotspare_ipc::gate_files::open_file;
 use hotspare_os::invocation::LastInvocation;
 use hotspare_os::prelude::*;

@@ -5,6 +5,7 @@
 //! systemd removes an unused slice together with that limit, and runs [`create_sealed`] before starting it again.
 
 use hotspare_daemon::cgroup;
+use hotspare_daemon::say_error;
 use hotspare_os::files;
 use hotspare_os::prelude::*;
 use std::fs;
@@ -36,7 +37,7 @@ pub fn seal(slice: &str) {
     if std::env::var_os(SERVICES).is_some()
         && let Err(failure) = set_limit(slice, "0")
     {
-        eprintln!("{failure}, proceeding");
+        say_error!("{failure}, proceeding");
     }
 }
 

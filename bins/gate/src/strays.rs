@@ -6,6 +6,7 @@
 
 use crate::slice::LIST_MAX;
 use crate::systemd::{self, PROPERTIES, Unit, query_units, target_dependencies, unit_name};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, cgroup, clock, journal, message_id};
 use hotspare_ipc::gate_files::{external_cgroups, file, open_file};
 use hotspare_ipc::strays::{self, Recovery, RecoveryAction};
@@ -77,7 +78,7 @@ fn recover(request: &Recovery) -> Result {
     let unit = request.unit.as_str();
     if let RecoveryAction::Revive { failed_at } = request.action {
         crate::restart::revive(&request.group, unit, failed_at)
-            .unwrap_or_else(|failure| eprintln!("{failure}"));
+            .unwrap_or_else(|failure| say_error!("{failure}"));
         return Ok(());
     }
 
@@ -86,7 +87,7 @@ fn recover(request: &Recovery) -> Result {
         value(&shown, "Slice") == hotspare_config::Group::replica_slice(&request.group);
     let is_member = is_replica || members(&request.group)?.contains(&request.unit);
     if is_member && request.action == RecoveryAction::FinishStop {
-        crate::retry::start(&request.group, unit).unwrap_or_else(|failure| eprintln!("{failure}"));
+        crate::retry::start(&request.group, unit).unwrap_or_else(|failure| say_error!("{failure}"));
         return Ok(());
     }
     if !is_member
@@ -101,7 +102,7 @@ fn recover(request: &Recovery) -> Result {
         // The job mode keeps this from replacing the stop job of a handover.
         _ => {
             if let Err(failure) = systemd::run("try-restart --no-block --job-mode=fail", &[unit]) {
-                eprintln!("{failure}");
+                say_error!("{failure}");
             }
         }
     }
@@ -112,7 +113,7 @@ fn kill(unit: &Unit) {
     if let Some(directory) = unit.directory.as_ref().filter(|_| unit.has_processes())
         && let Err(error) = std::fs::write(directory.join("cgroup.kill"), "1")
     {
-        eprintln!(
+        say_error!(
             "cannot kill the processes in {}: {error}",
             directory.display()
         );
@@ -260,6 +261,6 @@ fn log_action(group: &str, priority: Priority, text: &str, stopped: &[&str]) {
     if !strays::predate_first_primary(group, stopped)
         && let Err(failure) = files::write(file(group, "strays"), format!("{text}\n"), 0o644)
     {
-        eprintln!("{failure}");
+        say_error!("{failure}");
     }
 }

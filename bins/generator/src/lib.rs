@@ -4,15 +4,13 @@
 //!
 //! There is no main loop. It reads the configuration, writes the units and exits.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod source;
 
 use args::Args;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::active_config::{self, ActiveConfig};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, identity, message_id, run};
 use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
@@ -211,7 +209,7 @@ fn active_config(
 
 /// Logs to stderr and to the journal. At boot the journal is not running yet, so hotspare-keep.service repeats the message.
 fn log_error(message: &str) {
-    eprintln!("hotspare-generator: {message}");
+    say_error!("hotspare-generator: {message}");
     let fields = [("REASON", message.to_owned())];
     let _ = hotspare_daemon::journal::record_operator_action(
         message_id::CONFIG_REFUSED,

@@ -5,6 +5,7 @@
 use hotspare_config::{Config, limits};
 use hotspare_daemon::active_config::truncate_error;
 use hotspare_daemon::permissions;
+use hotspare_os::cmd;
 use hotspare_os::files;
 use std::io::{Read, Write};
 use std::path::Path;

@@ -1,9 +1,6 @@
 //! hotspare-health samples the host periodically and writes its findings to a file, which
 //! `hotspare health` and the lease client read.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod disks;
 mod hysteresis;
@@ -15,6 +12,7 @@ mod space;
 mod usage;
 
 use hotspare_config::{Config, Group, Node};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, identity, journal, message_id};
 use hotspare_ipc::health::{Finding, Grade, read, start_findings};
 use hotspare_node::node;
@@ -53,7 +51,7 @@ fn monitor(args: args::Args) -> Result<Exit> {
         if let Err(error) = atomic_file::write(&file, &text, 0o644)
             && std::fs::remove_file(&file).is_ok()
         {
-            eprintln!(
+            say_error!(
                 "cannot write {}: {error}; findings go only to the journal for now",
                 file.display()
             );

@@ -1,6 +1,7 @@
 //! Both ends of the control socket, which streams the state of the links.
 
 use crate::peers;
+use hotspare_daemon::say_error;
 use hotspare_daemon::try_print;
 use hotspare_ipc::listener::{ControlConnection, ControlListener};
 use hotspare_ipc::status::links::LinkStatus;
@@ -111,7 +112,7 @@ pub fn listen(json: bool, once: bool) -> Result<Exit> {
     if once {
         client
             .wait(REPLY_TIMEOUT, || {
-                eprintln!(
+                say_error!(
                     "hotspare-heartbeat: waiting up to {} s for the daemon",
                     REPLY_TIMEOUT.as_secs()
                 )

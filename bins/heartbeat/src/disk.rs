@@ -7,6 +7,7 @@
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_wire::disk::{
     BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat,

@@ -4,9 +4,6 @@
 //! own heartbeats over each link and, if one is configured, to the shared disk. Separate tasks serve the control
 //! socket.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod control;
 mod disk;
@@ -21,6 +18,7 @@ use hotspare_core::Timestamp;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
+use hotspare_daemon::say;
 use hotspare_daemon::{clock, identity, journal, notify, resolver, run};
 use hotspare_os::prelude::*;
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};

@@ -6,6 +6,7 @@
 use crate::connection;
 use hotspare_core::{Incarnation, Timestamp};
 use hotspare_daemon::clock;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::page::{LeaseState, LeaseWatch, PageReader};
 use hotspare_ipc::{
     Client, ControlError, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof,
@@ -109,7 +110,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
     );
 
     if outcome == HoldOutcome::ReleaseRequested && supervisor.is_some() {
-        eprintln!("warning: released {group} on request; the command was interrupted");
+        say_error!("warning: released {group} on request; the command was interrupted");
     }
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
@@ -156,7 +157,7 @@ fn isolate() -> nix::Result<()> {
     SigSet::all().thread_block()?;
     setpgid(Pid::this(), Pid::this())?;
     if replace_command_line().is_none() {
-        eprintln!(
+        say_error!(
             "warning: cannot rename the supervisor, so `pkill -KILL -f` can leave the job's workers running"
         );
     }
@@ -223,7 +224,7 @@ fn acquire(
                 }
             }
             None if !warned => {
-                eprintln!("hotspare-leased is not running; waiting for it");
+                say_error!("hotspare-leased is not running; waiting for it");
                 warned = true;
             }
             None => {}

@@ -1,5 +1,6 @@
 //! `hotspare-lease in-sync`: the in-sync set of a group with a `replica` unit, for scripts.
 
+use hotspare_daemon::say;
 use hotspare_ipc::ControlError;
 use hotspare_ipc::replica::{ReplicaClient, ReplicaError, ReplicaRecord};
 use hotspare_os::prelude::*;

@@ -4,9 +4,6 @@
 //! lease and starts the command. It then watches the lease page and its signals, kills the process tree when the hold
 //! ends, and sends the stop proof.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod connection;
 mod hold;
@@ -14,6 +11,7 @@ mod in_sync;
 
 use args::{Args, Command};
 use hotspare_daemon::{run, try_print};
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, GroupStatus};
 use hotspare_os::prelude::*;
 use serde_json::json;
@@ -83,7 +81,7 @@ fn call(request: &ControlRequest, what: &str, timeout: Duration) -> Result<Contr
     let mut client = Client::leased().map_err(failure)?;
     let sent = client.send(request);
     let waits = || {
-        eprintln!(
+        say_error!(
             "hotspare-lease: waiting for {what} (timeout {} s)",
             timeout.as_secs()
         )

@@ -3,9 +3,6 @@
 //! The main loop runs one check per interval. It notifies systemd when the check first counts as healthy, and exits
 //! with an error after the configured number of consecutive failures.
 
-#[macro_use]
-extern crate hotspare_os;
-
 mod args;
 mod check;
 mod uplink;

@@ -2,6 +2,7 @@
 //! neither floods the journal nor stalls the peers. systemd's `RestartSteps=` is unsuitable: it never resets, even for
 //! a daemon that is killed once a month, and older versions lack it.
 
+use hotspare_daemon::say_error;
 use hotspare_os::files;
 use std::path::Path;
 use std::time::Duration;
@@ -59,7 +60,7 @@ pub fn delay_start<T: PartialEq>(
 
     let pause = failures.pause(MAX_DELAY);
     if !pause.is_zero() && restarted(unit) {
-        eprintln!(
+        say_error!(
             "exited shortly after starting {} times in a row; retrying in {} s",
             failures.0,
             pause.as_secs_f32()
@@ -72,7 +73,7 @@ pub fn delay_start<T: PartialEq>(
     }
 
     if let Err(error) = std::fs::write(file, format!("{} {}\n", failures.0, now().as_millis())) {
-        eprintln!(
+        say_error!(
             "cannot write {}: {error}; restart backoff is disabled",
             file.display()
         );

@@ -8,6 +8,7 @@ use crate::engine::log;
 use crate::storage::{create, saved::SavedVersions};
 use hotspare_backing::length;
 use hotspare_config::Volume;
+use hotspare_daemon::{say, say_error};
 use hotspare_os::prelude::*;
 use hotspare_volume::geometry::BLOCK;
 use std::fs::{self, File};
@@ -31,7 +32,7 @@ fn call(
     let suffix = limit
         .map(|limit| format!(" (timeout {} s)", limit.as_secs()))
         .unwrap_or_default();
-    let notice = || eprintln!("hotspare-replicate: waiting for {what}{suffix}");
+    let notice = || say_error!("hotspare-replicate: waiting for {what}{suffix}");
     ensure!(
         hotspare_ipc::wait_readable(client.socket(), limit, notice),
         TempFail,
@@ -163,7 +164,7 @@ pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
         .inspect_err(|_| drop(fs::remove_file(partial)))
         .writing(path)?
     {
-        eprintln!("warning: the image includes some later writes; check it with fsck");
+        say_error!("warning: the image includes some later writes; check it with fsck");
     }
     say!(
         "To read its files, run: mount -o loop {} /mnt",

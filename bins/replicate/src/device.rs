@@ -30,6 +30,7 @@ use crate::net::sockets::EventSender;
 use crate::threads;
 use flush::Stage;
 use hotspare_config::{Frontend, Volume};
+use hotspare_daemon::say;
 use hotspare_daemon::{block, clock, journal, notify};
 use hotspare_ipc::page::{LeaseState, LeaseWatch};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};

@@ -5,9 +5,6 @@
 //! page, passes requests, messages and completions to the state machine, and executes its commands. It sends the
 //! replies last. On the primary, `serve` is a separate process that provides the block device.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod backoff;
 mod commands;
@@ -23,6 +20,7 @@ mod threads;
 use args::Args;
 use hotspare_backing::length;
 use hotspare_config::{Config, Group, Volume};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{block, clock, identity, notify, run};
 use hotspare_os::prelude::*;
 use std::path::PathBuf;
@@ -196,7 +194,7 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
              --first on the node that has the data",
             backing.path.display()
         );
-        eprintln!("volume {volume}: {status}");
+        say_error!("volume {volume}: {status}");
         notify::ready(&status);
 
         while probe() == before {

@@ -4,6 +4,7 @@
 use crate::device::teardown::tear_down;
 use crate::device::topology::BlockDevice;
 use hotspare_config::Volume;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
 use std::fs::{self, File};
@@ -43,7 +44,7 @@ pub fn activate(volume: &Volume, group: &str) -> Result<Exit> {
         format!("cannot activate volume {}", volume.name),
     ) {
         Err(failure) if hotspare_ipc::gate_files::file(group, "maintenance").exists() => {
-            eprintln!("{failure}");
+            say_error!("{failure}");
             Ok(Exit::Done)
         }
         result => result.map(|()| Exit::Done),

@@ -6,6 +6,7 @@
 use crate::args::Args;
 use crate::permit::Permit;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{clock, identity, notify};
 use hotspare_ipc::{Client, ControlRequest};
 use hotspare_os::child::wait_or_kill;
@@ -48,7 +49,7 @@ pub fn keep_attached(args: &Args) -> Result<Exit> {
         match run(&mut command, args.timeout) {
             Ok(()) => {
                 if streak.take().is_some() || !attached {
-                    eprintln!("{}: attached", args.address.ip());
+                    say_error!("{}: attached", args.address.ip());
                     notify::ready("attached");
                 }
                 attached = true;
@@ -107,7 +108,7 @@ impl FailureStreak {
         let verb = if attached { "verify" } else { "attach" };
         let text = format!("cannot {verb} {ip}: {cause}; retrying");
         if cause != self.cause {
-            eprintln!("{text}");
+            say_error!("{text}");
             notify::status(&text);
             self.cause = cause;
         }

@@ -8,6 +8,7 @@ use hotspare_address::{
 };
 use hotspare_core::Timestamp;
 use hotspare_core::time::nanos;
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, clock, message_id, notify, record};
 use hotspare_os::prelude::*;
 use ipnetwork::IpNetwork;
@@ -184,7 +185,7 @@ impl Claim {
             .as_ref()
             .is_none_or(|former| former.failure.message != failure.message)
         {
-            eprintln!("cannot add {}: {failure}", self.address);
+            say_error!("cannot add {}: {failure}", self.address);
         }
         self.error = Some(ClaimError {
             since: former.map_or(now, |former| former.since),
@@ -304,7 +305,7 @@ impl Claim {
                 Ok(watch) => {
                     self.response_watch = Some((watch, now.boot + nanos(RESPONSE_WATCH_TIMEOUT)))
                 }
-                Err(error) => eprintln!(
+                Err(error) => say_error!(
                     "{}: cannot watch for the first response: {error}",
                     self.address
                 ),
@@ -372,7 +373,7 @@ impl Claim {
             .as_ref()
             .is_none_or(|former| former.failure.message != failure.message)
         {
-            eprintln!("{}: {failure}", self.address);
+            say_error!("{}: {failure}", self.address);
         }
         self.route_error = Some(ClaimError {
             since: former.map_or(clock::now().boot, |former| former.since),

@@ -5,9 +5,6 @@
 //! Each iteration waits for one of these or for the earliest deadline, advances the claim of every address, and reports
 //! the result. On a termination signal, it resets the clients' connections and removes the addresses.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod args;
 mod attach;
 mod claim;
@@ -19,6 +16,7 @@ mod trigger;
 use args::{AddressRoute, Args};
 use claim::{Claim, ClaimContext, Events, to_failure};
 use hotspare_address::{InterfaceAddress, Netlink, NetlinkWatch};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
 use hotspare_os::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -256,7 +254,7 @@ impl Claims {
     fn reset_connections(&self) -> Vec<usize> {
         let ips: Vec<IpAddr> = self.all.iter().map(Claim::ip).collect();
         hotspare_address::reset_connections(&ips).unwrap_or_else(|error| {
-            eprintln!("cannot reset the connections to {ips:?}: {error}");
+            say_error!("cannot reset the connections to {ips:?}: {error}");
             vec![0; ips.len()]
         })
     }

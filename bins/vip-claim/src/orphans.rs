@@ -3,6 +3,7 @@
 
 use hotspare_address::{is_link_scoped, tickle};
 use hotspare_daemon::clock;
+use hotspare_daemon::say_error;
 use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -21,7 +22,7 @@ pub fn reset(group: &str, ips: Vec<IpAddr>) {
         .name("orphans".into())
         .spawn(move || {
             if let Err(error) = send_tickles(&request, &ips) {
-                eprintln!("cannot reset client connections to the previous primary: {error}");
+                say_error!("cannot reset client connections to the previous primary: {error}");
             }
         });
 }

@@ -19,7 +19,7 @@ pub fn read_request() -> Result<String> {
 
 /// Greets the caller, and sends keepalives until this process exits.
 pub fn greet() {
-    eprint!("{GREETING}");
+    hotspare_daemon::print_error(GREETING);
     std::thread::spawn(|| {
         let _ = SigSet::all().thread_block();
         loop {

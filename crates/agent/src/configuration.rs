@@ -5,6 +5,7 @@ use hotspare_checks::components;
 use hotspare_cluster::{apply, impact};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
+use hotspare_daemon::say;
 use hotspare_daemon::{identity, permissions};
 use hotspare_node::control::call;
 use hotspare_node::edit::{self, parse};

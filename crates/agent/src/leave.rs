@@ -4,6 +4,7 @@ use crate::ARBITER;
 use crate::firewall::Firewall;
 use hotspare_cluster::retire;
 use hotspare_config::{Config, PATH};
+use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_node::revisions::RevisionStore;
 use hotspare_node::{active, node};

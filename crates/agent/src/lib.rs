@@ -1,8 +1,5 @@
 //! `hotspare node`: the remote end of cluster-wide commands such as `hotspare setup`.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod caller;
 mod configuration;
 mod facts;
@@ -19,6 +16,7 @@ use configuration::{
 };
 use hotspare_cluster::{apply, switchover};
 use hotspare_config::PATH;
+use hotspare_daemon::say;
 use hotspare_daemon::{clusters, identity};
 use hotspare_node::control::call;
 use hotspare_node::edit::{self, parse};

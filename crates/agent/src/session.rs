@@ -3,6 +3,7 @@
 //! A session ends with a reboot, and hotspare-recover.service then runs its recovery. The node starts its groups
 //! meanwhile. That is safe after every step, because a standby without the data also has a [`data_change`] marker.
 
+use hotspare_daemon::say;
 use hotspare_ipc::data_change;
 use hotspare_node::{active, control};
 use hotspare_os::paths::{RECOVERY, SESSION};

@@ -1,8 +1,5 @@
 //! The disk below a replica, with its metadata.
 
-#[macro_use]
-extern crate hotspare_os;
-
 pub mod backing;
 pub mod buffer;
 mod direct;

@@ -2,6 +2,7 @@
 
 use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
+use hotspare_os::cmd;
 use hotspare_os::{prelude::*, process};
 use std::os::unix::process::CommandExt;
 use std::path::Path;

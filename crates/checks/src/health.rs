@@ -2,6 +2,7 @@
 
 use hotspare_address::Link;
 use hotspare_ipc::health::{Finding, Grade, STALE_AFTER, read};
+use hotspare_os::fail;
 use hotspare_os::paths::FINDINGS_FILE;
 use hotspare_os::{files, prelude::*};
 use hotspare_ui::color::Paint;

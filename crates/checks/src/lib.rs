@@ -1,8 +1,5 @@
 //! Read-only checks of the host and its units, shared by `doctor`, `health`, `check` and `setup`.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod cluster;
 pub mod components;
 pub mod containers;
@@ -25,6 +22,7 @@ pub mod volumes;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::identity;
+use hotspare_daemon::say;
 use hotspare_os::known_services::dummy_unit;
 use hotspare_os::prelude::*;
 use hotspare_units::membership::{self, Members, MembersByGroup};

@@ -4,6 +4,7 @@ use super::Report;
 use hotspare_config::{Config, Frontend, Group, Node, Volume};
 use hotspare_daemon::block;
 use hotspare_ipc::status::volume::VolumeStatus;
+use hotspare_os::cmd;
 use hotspare_os::process::{self};
 use hotspare_os::{paths, prelude::*};
 use nix::sys::statfs::{FsType, statfs};

@@ -5,6 +5,7 @@ use hotspare_bus::unit;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::{Change, Facts, Origin, data, voters};
 use hotspare_daemon::{active_config, disk_socket, identity, permissions};
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
 use hotspare_node::active::{deferred_changes, last_applied};
@@ -72,7 +73,7 @@ fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result {
         if config.quorum_disks_of(me).all(|disk| disk.name != name) {
             control_unit("stop --no-block", &unit)?;
         } else if !has_loaded() && !reload(&unit, has_loaded) {
-            eprintln!(
+            say_error!(
                 "hotspare: warning: {unit} has not loaded the configuration yet; check its device"
             );
         }
@@ -133,7 +134,7 @@ fn reload_systemd(config: &Config) -> Result {
     let mounts = config.groups.iter().flat_map(hotspare_units::mounts::outer);
     let mount_points: Vec<&Path> = mounts.map(|mount| Path::new(&mount.mount_point)).collect();
     if let Err(failure) = hotspare_ipc::mount_point::release_except(&mount_points) {
-        eprintln!("hotspare: {failure}");
+        say_error!("hotspare: {failure}");
     }
 
     systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
@@ -172,7 +173,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
     }
     permissions::writable(Path::new(PATH))
         .iter()
-        .for_each(|why| eprintln!("hotspare: {why}"));
+        .for_each(|why| say_error!("hotspare: {why}"));
 
     let running = control::status(&call);
     check_step(&config, running.as_deref())?;
@@ -241,7 +242,7 @@ fn activate(
     say!("{PATH} is applied on this node");
     hotspare_checks::notes(config)
         .iter()
-        .for_each(|note| eprintln!("hotspare: {note}"));
+        .for_each(|note| say_error!("hotspare: {note}"));
     for line in deferred_changes(config) {
         say!("pending: {line}");
     }

@@ -6,6 +6,7 @@ use crate::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::local_data;
 use hotspare_daemon::print;
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
@@ -196,7 +197,7 @@ impl Rollout {
         }
         problems
             .iter()
-            .for_each(|line| eprintln!("hotspare: warning: {line}"));
+            .for_each(|line| say_error!("hotspare: warning: {line}"));
         Ok(ports)
     }
 
@@ -209,7 +210,7 @@ impl Rollout {
         let plan = render_changes(&targets, text) + &ports.plan();
         print(&plan);
         for name in &self.unreachable {
-            eprintln!("hotspare: warning: {name} is unreachable and keeps its old configuration");
+            say_error!("hotspare: warning: {name} is unreachable and keeps its old configuration");
         }
         if options.dry_run {
             return Ok(Exit::Done);
@@ -237,7 +238,7 @@ impl Rollout {
                 let rollback = roll_back(&targets[..=done]);
                 fail!(No, "{name}: {}; {rollback}", error.reason);
             }
-            eprintln!("hotspare: {name}: applied");
+            say_error!("hotspare: {name}: applied");
         }
 
         self.record(text, options.existing);

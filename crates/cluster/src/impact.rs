@@ -3,6 +3,7 @@
 use crate::lines::{Line, group_blocks};
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::admission::{self, Facts, Origin, generated};
+use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_node::active::{last_applied, running_config, voter_status_of};
 use hotspare_node::{active, control, edit};

@@ -1,9 +1,6 @@
 //! Changes to the cluster: edit the configuration, predict the impact, distribute and apply it.
 
 #[macro_use]
-extern crate hotspare_daemon;
-
-#[macro_use]
 mod preflight;
 
 pub mod apply;

@@ -1,6 +1,7 @@
 //! Tests with real packets that every candidate reaches the ports it needs, and opens firewalls that block them.
 
 use hotspare_config::{Config, Link, Node};
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_protocol::ports::Probe;
 use hotspare_remote::{Facts, NodeReply, NodeRequest, call, hold, login};
@@ -200,7 +201,7 @@ impl PortTest {
         again
             .warnings
             .iter()
-            .for_each(|text| eprintln!("hotspare: warning: {text}"));
+            .for_each(|text| say_error!("hotspare: warning: {text}"));
         match again.problems().as_slice() {
             [] => Ok(()),
             lines => fail!(

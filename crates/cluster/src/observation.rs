@@ -1,6 +1,7 @@
 //! What this node's daemons have heard from the other nodes, for commands that depend on a node being off.
 
 use hotspare_config::Config;
+use hotspare_daemon::say_error;
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::voter::{ClusterStatus, ReportedCandidate};
 use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
@@ -38,7 +39,7 @@ impl Observation {
         });
         let window = round.unwrap_or_default() + LISTEN_MARGIN;
         Observation::read(config, me, window)?;
-        eprintln!(
+        say_error!(
             "hotspare: listening for the other nodes for {:.0} s",
             window.as_secs_f64()
         );

@@ -17,6 +17,7 @@ pub use cluster::{Cluster, SshCluster};
 pub use wait::{Condition, group_status, service_failure};
 
 use hotspare_daemon::print;
+use hotspare_daemon::{say, say_error};
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
 use hotspare_remote::NodeRequest;
@@ -244,7 +245,7 @@ impl Plan {
         for (position, step) in self.steps.iter().enumerate() {
             let is_complete = Some(position) > last_change;
             if position.checked_sub(1) == last_change {
-                eprintln!(
+                say_error!(
                     "hotspare: the change is complete; the replicas sync even if you interrupt this command"
                 );
                 cluster.close(); // A long resync must not block other commands.
@@ -413,7 +414,7 @@ impl Plan {
     /// Handles a service that does not start after the commit.
     fn reverse(&self, cluster: &dyn Cluster, failure: Failure) -> Failure {
         let outcome = self.reversal.as_ref().map(|reversal| {
-            eprintln!("hotspare: the service did not start; rolling back");
+            say_error!("hotspare: the service did not start; rolling back");
             let plan = reversal(cluster).map_err(|failure| self.with_way_back(failure))?;
             plan.run_steps(cluster, Some(self)).map(|()| plan.result)
         });

@@ -2,6 +2,7 @@
 
 use crate::preflight_error;
 use hotspare_config::{Config, quoted};
+use hotspare_daemon::say_error;
 use hotspare_daemon::shell_quote;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
@@ -81,7 +82,7 @@ impl DiskPlan {
             } else {
                 "testing"
             };
-            eprintln!("hotspare: {node}: {verb} {device}");
+            say_error!("hotspare: {node}: {verb} {device}");
             let reply = self.run(node, action)?;
             name_in(&reply).ok_or_else(|| failure!(Protocol, "{node}: unexpected reply {reply:?}"))
         };

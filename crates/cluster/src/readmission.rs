@@ -4,6 +4,7 @@ use super::distribute::{Rollout, RolloutOptions};
 use super::voters::obstacle;
 use hotspare_config::Config;
 use hotspare_core::voter_change::ChangeStage;
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{edited, parse};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
@@ -59,7 +60,7 @@ pub fn restore_vote(text: &str, name: &str) -> Result<Exit> {
         return Err(retry(&format!("{node} has a different configuration")));
     }
 
-    eprintln!("hotspare: waiting for {name} to copy the voters' state, which takes 66 s");
+    say_error!("hotspare: waiting for {name} to copy the voters' state, which takes 66 s");
     let join_obstacle = || -> Result<_> {
         Ok(obstacle(
             ChangeStage::Prepare,

@@ -4,6 +4,7 @@ use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::shell_quote;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::mount_point;
 use hotspare_node::units::is_running;
 use hotspare_os::paths::GATED_UNITS;
@@ -87,7 +88,7 @@ pub fn disable_units(groups: &[&Group]) -> Result {
     }
     for unit in units_of(groups).keys() {
         unit_block::write(unit, "")?;
-        eprintln!("{}", describe_block(unit));
+        say_error!("{}", describe_block(unit));
     }
     Ok(())
 }

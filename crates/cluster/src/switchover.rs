@@ -1,5 +1,6 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{ControlReply, ControlRequest, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 use hotspare_os::prelude::*;
@@ -80,7 +81,7 @@ pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Resul
         |reply| match progress(&group, reply) {
             Progress::Starting(what) => {
                 if what != message {
-                    eprintln!("hotspare: {moved}; {what}");
+                    say_error!("hotspare: {moved}; {what}");
                     message = what;
                 }
                 None

@@ -1,5 +1,6 @@
 //! Notes the running command on all nodes, so that status shows it until it has finished.
 
+use hotspare_daemon::say_error;
 use hotspare_daemon::{identity, shell_quote};
 use hotspare_ipc::unfinished;
 use hotspare_os::prelude::*;
@@ -32,7 +33,7 @@ pub fn note<'a>(nodes: impl IntoIterator<Item = &'a String>, subject: &str, text
         if let Err(error) = hotspare_remote::call(node, &request)
             && !matches!(error.exit, Exit::Usage | Exit::No)
         {
-            eprintln!(
+            say_error!(
                 "hotspare: warning: cannot update the status of {node}: {}",
                 error.reason
             );

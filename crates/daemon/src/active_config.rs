@@ -7,6 +7,7 @@ use crate::message_id;
 use hotspare_config::{Config, LoadError};
 use hotspare_os::files;
 use hotspare_os::paths::{APPROVED, LAST_GOOD, RUNTIME};
+use hotspare_os::{ensure, fail};
 use std::path::{Path, PathBuf};
 
 /// The maximum length of a logged error. A file in the wrong format can have an error on every line.

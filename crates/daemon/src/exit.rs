@@ -46,7 +46,7 @@ fn end(ended: Result<Exit, Failure>) -> ExitCode {
         Ok(Exit::Done) => crate::print::output_result().map(|()| Exit::Done),
         Ok(answer) => {
             // A non-zero status is itself the result, so an output error must not replace it.
-            let _ = crate::print::output_result().inspect_err(|lost| eprintln!("{lost}"));
+            let _ = crate::print::output_result().inspect_err(|lost| say_error!("{lost}"));
             Ok(answer)
         }
         ended => ended,
@@ -56,7 +56,7 @@ fn end(ended: Result<Exit, Failure>) -> ExitCode {
         Err(failure) => {
             let name = std::env::args().next().unwrap_or_default();
             let name = name.rsplit('/').next().unwrap_or_default();
-            eprintln!("{name}: {failure}");
+            say_error!("{name}: {failure}");
             code(failure.exit)
         }
     }

@@ -135,7 +135,7 @@ fn write_out(record: &Record) {
             DROPPED.fetch_add(1, Ordering::Relaxed);
         }
     } else {
-        eprintln!("{}", record.message);
+        say_error!("{}", record.message);
     }
 }
 

@@ -1,9 +1,6 @@
 //! Runtime support shared by all programs: start-up, identity, clocks, logging and systemd notifications.
 
 #[macro_use]
-extern crate hotspare_os;
-
-#[macro_use]
 mod print;
 pub mod foreign_mounts;
 

@@ -43,19 +43,11 @@ macro_rules! say {
     };
 }
 
-/// Replaces the standard macro, which panics if standard error is closed. Uses [`print_error()`].
+/// Like `eprintln!`, but uses [`print_error()`], which does not panic if standard error is closed.
 #[macro_export]
-macro_rules! eprintln {
+macro_rules! say_error {
     ($($text:tt)*) => {
         $crate::print_error(format_args!("{}\n", format_args!($($text)*)))
-    };
-}
-
-/// Like [`eprintln!`], without the newline.
-#[macro_export]
-macro_rules! eprint {
-    ($($text:tt)*) => {
-        $crate::print_error(format_args!($($text)*))
     };
 }
 

@@ -15,7 +15,7 @@ const ENFORCE: &str = "/sys/fs/selinux/enforce";
 pub fn restore_labels(path: &Path) {
     if let Err(error) = relabel(Path::new(ENFORCE), Command::new("restorecon"), path) {
         let path = path.display();
-        eprintln!(
+        say_error!(
             "warning: cannot restore the SELinux labels of {path}: {error}\nRun: restorecon -R {path}"
         );
     }

@@ -5,6 +5,7 @@ use hotspare_bus::Unit;
 use hotspare_cluster::switchover;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::cgroup;
+use hotspare_daemon::say;
 use hotspare_node::node;
 use hotspare_os::prelude::*;
 use hotspare_os::process::output;

@@ -2,6 +2,7 @@
 //!
 //! The file has one JSON result per line, oldest first.
 
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, journal, message_id, print};
 use hotspare_os::paths::DRILLS;
 use hotspare_os::prelude::*;
@@ -74,7 +75,7 @@ impl DrillResult {
         if let Err(error) =
             journal::record_operator_action(message_id::DRILL, priority, message, &fields)
         {
-            eprintln!("hotspare: cannot log the result to the journal: {error}");
+            say_error!("hotspare: cannot log the result to the journal: {error}");
         }
 
         let path = Path::new(DRILLS);

@@ -4,9 +4,6 @@
 //!  plan, confirm --> start client --> inject fault --> wait for OK --> stop client --> compare with budget, record
 //! ```
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 pub mod agent;
 mod client;
 mod history;
@@ -15,6 +12,7 @@ mod plan;
 
 use history::{DrillResult, seconds};
 use hotspare_daemon::print;
+use hotspare_daemon::say_error;
 use hotspare_node::{hook, node};
 use hotspare_os::prelude::*;
 use hotspare_protocol::{DrillAction, NodeRequest};
@@ -66,7 +64,7 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String)> {
     let snapshot = Snapshot::collect()?;
     let plan = DrillPlan::new(&snapshot, what, args)?;
     if args.json {
-        eprintln!("{}", plan.text.trim_end())
+        say_error!("{}", plan.text.trim_end())
     } else {
         print(&plan.text)
     }
@@ -155,7 +153,7 @@ impl DrillPlan<'_> {
 
     /// Injects the fault and waits for recovery. Returns the timeline of the takeover, or of the longer of two.
     fn inject_and_recover(&self, result: &mut DrillResult) -> Result<Option<Timeline>> {
-        eprintln!("hotspare: {}", self.event);
+        say_error!("hotspare: {}", self.event);
         self.inject()?;
         let moves = self.what != Fault::Daemon;
         result.to = self.wait_for_recovery(&self.primary, moves, self.min_duration)?;
@@ -172,9 +170,10 @@ impl DrillPlan<'_> {
 
         let mut timelines = vec![self.last_timeline()];
         if self.switch_back {
-            eprintln!(
+            say_error!(
                 "hotspare: switching {} back to {}",
-                result.group, self.primary
+                result.group,
+                self.primary
             );
             self.inject()?;
             self.wait_for_recovery(&result.to, true, Duration::ZERO)?;

@@ -2,9 +2,6 @@
 //!
 //! `hotspare-footprint` learns it and reports to the lease client. `hotspare drift` reaches [`handle`] on each candidate.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 pub mod accesses;
 mod activity;
 mod copy;

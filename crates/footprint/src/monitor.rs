@@ -1,6 +1,7 @@
 //! Starts `hotspare-footprint`, and asks it for a new round.
 
 use super::UNIT;
+use hotspare_os::failure;
 use hotspare_os::{prelude::*, wait};
 use std::io;
 use std::path::Path;

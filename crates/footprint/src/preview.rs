@@ -7,6 +7,7 @@ use super::{activity, places};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
 use hotspare_node::{slice, units};
+use hotspare_os::cmd;
 use hotspare_os::{prelude::*, process};
 use hotspare_protocol::footprint::Preview;
 use hotspare_units::membership;

@@ -1,5 +1,6 @@
 //! Requests to this node's daemons, with timeouts and progress messages.
 
+use hotspare_daemon::say_error;
 use hotspare_ipc::status::volume::{self, VolumeStatus};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, NodeStatus};
@@ -95,7 +96,7 @@ pub fn volume_status(name: &str) -> Result<VolumeStatus> {
 
 fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result {
     let seconds = timeout.as_secs();
-    let waits = || eprintln!("hotspare: waiting for {what} (timeout {seconds} s)");
+    let waits = || say_error!("hotspare: waiting for {what} (timeout {seconds} s)");
     client.wait(timeout, waits).map_err(|error| match error {
         ControlError::Slow { .. } => {
             failure!(TempFail, "timed out after {seconds} s waiting for {what}")
@@ -125,7 +126,7 @@ fn wait_for_switchover(client: &mut Client, group: &str) -> Result {
             fail!(TempFail, "timed out after {seconds} s waiting for {what}");
         }
         if what != shown {
-            eprintln!("hotspare: waiting for {what}");
+            say_error!("hotspare: waiting for {what}");
             shown = what;
         }
     }

@@ -2,6 +2,7 @@
 
 use hotspare_daemon::message_id;
 use hotspare_os::Run;
+use hotspare_os::cmd;
 use nix::unistd::User;
 use std::collections::BTreeSet;
 

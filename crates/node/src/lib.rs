@@ -1,8 +1,5 @@
 //! Access to this host: its daemons, configuration, key and journal.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 pub mod active;
 pub mod control;
 pub mod edit;

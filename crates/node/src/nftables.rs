@@ -4,6 +4,7 @@
 
 use crate::file;
 use hotspare_bus::Unit;
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, paths, systemctl};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,7 @@
 //! This node's part in the active configuration, and diagnostics for daemons that are not running.
 
 use hotspare_config::{Config, Group, Node, PATH};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{active_config, identity};
 use hotspare_ipc::gate_files;
 use hotspare_os::prelude::*;
@@ -41,7 +42,7 @@ pub fn as_generated<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Group> {
 pub fn load(file: &Path) -> Result<Config> {
     let found = active_config::find(file, hotspare_config::load)?;
     if let Some(why) = &found.refused {
-        eprintln!(
+        say_error!(
             "hotspare: warning: {}",
             active_config::fallback_message(file, &found.file, why)
         );

@@ -1,10 +1,12 @@
 //! `hotspare drift`: show, copy or accept the differences between the candidates' files.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_cluster::refuse;
 use hotspare_cluster::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::{print, shell_quote};
+use hotspare_daemon::{say, say_error};
 use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
 use hotspare_footprint::{UNIT, independent_mounts, is_replicated, monitor, places};
 use hotspare_node::{node, units};
@@ -80,7 +82,7 @@ pub fn run(mut args: Drift) -> Result<Exit> {
             comparison = Comparison::read(comparison.group, &args)?; // Groups can share files.
         }
         for limitation in &comparison.limitations {
-            eprintln!("hotspare: {limitation}");
+            say_error!("hotspare: {limitation}");
         }
         match &args.copy_from {
             Some(source) => comparison.copy_from(source)?,

@@ -14,6 +14,7 @@ use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, PATH, QuorumOverride, Replica};
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{Priority, identity, journal, message_id};
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus};
@@ -537,7 +538,7 @@ fn log(what: &str, reason: &str, lost: &str) {
         format!("an operator {what}"),
         &fields,
     ) {
-        eprintln!("hotspare: cannot write to the journal: {error}");
+        say_error!("hotspare: cannot write to the journal: {error}");
     }
 }
 

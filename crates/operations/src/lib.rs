@@ -1,10 +1,5 @@
 //! Operations on a whole cluster: setup, membership, volumes and emergency overrides.
 
-#[macro_use]
-extern crate hotspare_cluster;
-#[macro_use]
-extern crate hotspare_daemon;
-
 pub mod drift;
 #[cfg(test)]
 mod escaping_tests;

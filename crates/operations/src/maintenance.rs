@@ -1,6 +1,7 @@
 //! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
 
 use hotspare_cluster::switchover::wait_for_start;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, Role};
 use hotspare_node::control::{call, into_result};
 use hotspare_os::paths::OUT_FILE;
@@ -44,7 +45,7 @@ pub fn enter() -> Result<Exit> {
         status.node
     );
     if let Some(warning) = Snapshot::collect().ok().as_ref().and_then(shutdown_warning) {
-        eprintln!("{warning}");
+        say_error!("{warning}");
     }
     Ok(Exit::Done)
 }

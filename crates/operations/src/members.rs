@@ -12,6 +12,7 @@ use hotspare_cluster::{readmission, unfinished};
 use hotspare_config::{Config, Group, Link, PATH, quoted};
 use hotspare_daemon::admission::local_data;
 use hotspare_daemon::identity;
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{
     insert_node_line, load, remove_node_lines, set_keys, set_links, set_node_property,
 };
@@ -288,7 +289,7 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
     rollout.set_unfinished(true);
     match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
         Err(error) if error.unreachable => {
-            eprintln!(
+            say_error!(
                 "hotspare: warning: {name} is unreachable; keep it powered off or uninstall hotspare there"
             )
         }
@@ -396,7 +397,7 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit> {
             .iter()
             .filter_map(|group| local_data::replacement_warning(group, name))
         {
-            eprintln!("hotspare: warning: {warning}");
+            say_error!("hotspare: warning: {warning}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! `hotspare pause` and `hotspare resume`.
 
 use hotspare_config::Config;
+use hotspare_daemon::say;
 use hotspare_ipc::{ControlRequest, GroupStatus, NodeStatus};
 use hotspare_node::control::{self, call, into_result};
 use hotspare_os::prelude::*;

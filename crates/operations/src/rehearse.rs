@@ -3,6 +3,7 @@
 use hotspare_cluster::procedure::{Cluster, SshCluster, group_status, service_failure};
 use hotspare_config::{Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
+use hotspare_daemon::{say, say_error};
 use hotspare_footprint::{can_rehearse_on, followers, is_replicated};
 use hotspare_ipc::Role;
 use hotspare_node::node;
@@ -131,7 +132,7 @@ fn record(group: &Group, node: &str, failure: Option<String>) {
             .into_iter()
             .try_for_each(|step| Node::ssh(node).footprint::<()>(&group.name, step, None))
     {
-        eprintln!(
+        say_error!(
             "hotspare: cannot record the result of the rehearsal: {}",
             Failure::from(error)
         );

@@ -2,7 +2,9 @@
 
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::parse_document;
+use hotspare_cluster::refuse;
 use hotspare_config::{Config, PATH};
+use hotspare_daemon::say;
 use hotspare_ipc::{NodeStatus, Role};
 use hotspare_node::edit::{load, set_keys};
 use hotspare_os::prelude::*;

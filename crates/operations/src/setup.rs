@@ -21,9 +21,11 @@ use hotspare_cluster::lines::parse_document;
 use hotspare_cluster::network::PortTest;
 use hotspare_cluster::procedure::{Cluster, SshCluster};
 use hotspare_cluster::quorum_disk::{DiskPlan, UNNAMED};
+use hotspare_cluster::refuse;
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::identity;
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
 use hotspare_remote::{Facts, identify};
@@ -203,7 +205,7 @@ fn gather_facts(options: &mut SetupOptions) -> Result<FactsByNode> {
     let mut all = FactsByNode::new();
     let mut problems = Vec::new();
     for destination in &mut options.args.nodes {
-        eprintln!("hotspare: checking {destination}");
+        say_error!("hotspare: checking {destination}");
         match identify(destination, &request) {
             Ok((name, _)) if all.contains_key(&name) => problems.push(format!(
                 "{destination}: another node also has the host name {name}; set a unique one \

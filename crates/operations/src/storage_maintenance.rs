@@ -5,6 +5,7 @@
 
 use hotspare_bus::Unit;
 use hotspare_config::Group;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::unfinished::repair_path;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
@@ -21,7 +22,7 @@ const RESUME: &str = "resume";
 pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit> {
     if on {
         let group = name.map(|name| format!(" {name}")).unwrap_or_default();
-        eprintln!(
+        say_error!(
             "hotspare: `maintenance on` stops the services, and is now called `volume repair`\n\
              To keep them running without failover, use `hotspare pause` instead.\n\
              To start them again, run: hotspare maintenance off{group}"

@@ -15,6 +15,7 @@ use hotspare_core::NodeId;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::{identity, shell_quote};
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::active;
 use hotspare_node::edit::{insert_node_line, load, parse, set_node_property};
@@ -586,7 +587,7 @@ impl LockedVoters {
             let name = &node.name;
             match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
                 Ok(_) => say!("{name} has left the cluster"),
-                Err(error) => eprintln!(
+                Err(error) => say_error!(
                     "hotspare: warning: {name} no longer votes, but hotspare is still configured there: {}",
                     error.reason
                 ),
@@ -660,7 +661,7 @@ impl LockedVoters {
                     fail!(TempFail, "timed out waiting for {name}: {why}");
                 }
                 if why != shown {
-                    eprintln!("hotspare: waiting for {name}: {why}");
+                    say_error!("hotspare: waiting for {name}: {why}");
                     shown = why;
                 }
                 std::thread::sleep(Duration::from_secs(1));

@@ -21,7 +21,8 @@ pub mod wait;
 pub use failure::{Annotate, Context, Exit, Failure, Result};
 pub use process::{Run, is_root};
 
-/// The error types and extension traits that most modules need.
+/// The error types, macros and extension traits that most modules need.
 pub mod prelude {
     pub use crate::{Annotate as _, Context as _, Exit, Failure, Result, Run as _};
+    pub use crate::{cmd, ensure, fail, failure};
 }

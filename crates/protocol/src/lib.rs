@@ -3,9 +3,6 @@
 //! The client, the agent and the standalone witness share these types. The witness is a small static program, so this
 //! crate must not depend on D-Bus.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod facts;
 pub mod footprint;
 mod message;

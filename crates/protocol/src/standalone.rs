@@ -65,6 +65,7 @@ pub fn encode(reply: &NodeReply) -> String {
 mod tests {
     use super::*;
     use crate::session::HostAction;
+    use hotspare_os::failure;
 
     fn decode(line: &str) -> serde_json::Result<Option<NodeRequest>> {
         serde_json::from_str::<Incoming>(line)?.request()

@@ -3,6 +3,7 @@
 //! `hotspare node` sends a greeting and then keepalives on standard error, which leaves its replies as earlier releases
 //! expect them. Those releases send neither.
 
+use hotspare_daemon::say;
 use std::io::{self, BufRead, Read};
 use std::time::Duration;
 

@@ -1,9 +1,6 @@
 //! The client of the node protocol: runs `hotspare node` as root, locally or over SSH.
 //! Private keys never leave their node.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod credentials;
 mod error;
 mod exchange;

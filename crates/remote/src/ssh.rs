@@ -6,6 +6,7 @@ use super::login::{self, Login};
 use super::node::{Node, from_json};
 use super::registry;
 use hotspare_config::{Config, PATH, PORT_DEFAULT};
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_protocol::recipient::{Recipient, wrong_machine};
 use hotspare_protocol::transport::READY;
@@ -202,7 +203,7 @@ impl PendingCall {
                 let more = stdout
                     .lines()
                     .filter(|line| *line != last && !line.trim().is_empty());
-                more.for_each(|line| eprintln!("hotspare: {}: {line}", self.name));
+                more.for_each(|line| say_error!("hotspare: {}: {line}", self.name));
                 Ok(reply)
             }
             Err(_) => Err(self.login.explain(&done)),

@@ -1,8 +1,5 @@
 //! The state of the cluster: a snapshot, its assessment, forecasts and history.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 /// Builds a [`verdict::Diagnosis`] from the name of a [`verdict::DiagnosisKind`] and a formatted headline.
 macro_rules! finding {
     ($cause:ident, $($text:tt)+) => {

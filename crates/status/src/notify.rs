@@ -13,6 +13,7 @@ use crate::verdict::{Assessment, Diagnosis, Protection};
 use hotspare_config::Config;
 use hotspare_core::Timestamp;
 use hotspare_daemon::clock;
+use hotspare_daemon::say_error;
 use hotspare_node::hook::{Hook, Notification};
 use hotspare_os::{files, prelude::*};
 use hotspare_ui::args::Notify;
@@ -255,7 +256,7 @@ fn poll(
         if watched.serialize() != before
             && let Err(error) = files::write(&path, watched.serialize(), 0o644)
         {
-            eprintln!("{error}; a restart may repeat a notification");
+            say_error!("{error}; a restart may repeat a notification");
         }
     }
 }

@@ -5,8 +5,10 @@ pub mod page;
 use crate::legacy;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::message_id as id;
+use hotspare_daemon::say_error;
 use hotspare_ipc::moves::{self, FailoverRecord};
 use hotspare_node::journal;
+use hotspare_os::{cmd, fail};
 use hotspare_os::{paths, prelude::*, process};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -171,9 +173,10 @@ pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timelin
         match hotspare_remote::Node::ssh(&node.name).journal(&relevant_units(of)) {
             Ok(text) => records.extend(read(&text, &node.name)),
             Err(error) => {
-                eprintln!(
+                say_error!(
                     "hotspare: cannot read the journal of {}: {}",
-                    node.name, error.reason
+                    node.name,
+                    error.reason
                 );
                 away.push(node.name.clone());
             }

@@ -15,6 +15,7 @@ use crate::assessment::{assess, missing_lease_client, without_configuration};
 use crate::snapshot::{Snapshot, query_lease_client};
 use crate::verdict::Protection;
 use hotspare_daemon::print;
+use hotspare_daemon::say;
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_ipc::NodeStatus;
 use hotspare_ipc::status::voter::ClusterStatus;

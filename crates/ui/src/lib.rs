@@ -1,8 +1,5 @@
 //! The command line of `hotspare`, terminal output and prompts.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 pub mod args;
 pub mod color;
 pub mod diff;

@@ -1,6 +1,7 @@
 //! Confirmation prompts.
 
 use crate::args::Confirmation;
+use hotspare_daemon::say_error;
 use hotspare_daemon::{escape_controls, print};
 use hotspare_os::prelude::*;
 use std::fs::File;
@@ -35,7 +36,7 @@ pub fn reveal(plan: &str) {
 /// Prints how to undo a change that was made without `--yes` and without a question.
 pub fn explain_undo(yes: bool, text: &str) {
     if !yes && !is_interactive() {
-        eprintln!("{text}");
+        say_error!("{text}");
     }
 }
 
@@ -45,7 +46,7 @@ pub fn ask(question: &str) -> Result<String> {
         show_on_terminal(&format!("{question}\n"));
     }
     // Through a pipe, this copy is certain to appear after the plan.
-    eprint!("{question} ");
+    hotspare_daemon::print_error(format_args!("{question} "));
     let mut answer = String::new();
     io::stdin()
         .read_line(&mut answer)

@@ -2,6 +2,7 @@
 //! errors on behalf of the generator, which has neither persistent storage nor a journal.
 
 use hotspare_config::PATH;
+use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, active_config, identity, journal, message_id, permissions};
 use hotspare_node::active::previous_path;
 use hotspare_node::node::unknown_node_message;
@@ -77,7 +78,7 @@ fn save_previous(file: &Path, text: &[u8], metadata: &Metadata) {
     if let Some(previous) = previous
         && let Err(error) = write_copy(&place, &previous, metadata)
     {
-        eprintln!("hotspare: cannot write {}: {error}", place.display());
+        say_error!("hotspare: cannot write {}: {error}", place.display());
     }
 }
 

@@ -9,6 +9,7 @@ use hotspare_checks::{Grade, Report, containers};
 use hotspare_cluster::retire;
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::identity;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{gate_files, mount_point};
 use hotspare_node::{active, nftables, node};
 use hotspare_os::{files, paths, prelude::*, systemctl};
@@ -229,7 +230,7 @@ fn publish(group: &Group, problems: &[String]) -> Result {
         return Ok(());
     }
     for problem in problems {
-        eprintln!("{}: {problem}", group.name);
+        say_error!("{}: {problem}", group.name);
     }
     files::write(path, problems.join("\n"), 0o644)
 }

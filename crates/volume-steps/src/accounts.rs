@@ -10,6 +10,7 @@ use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::say;
 use hotspare_ipc::health::runs_here;
 use hotspare_ipc::{Client, ControlError, ControlRequest, Role};
 use hotspare_node::{control, slice, units};

@@ -5,6 +5,7 @@ use super::{disk, image, probe, service};
 use hotspare_backing::backing::Backing;
 use hotspare_backing::offline;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::say_error;
 use hotspare_ipc::{Client, ControlRequest};
 use hotspare_node::{active, control, edit};
 use hotspare_os::prelude::*;
@@ -32,13 +33,13 @@ pub fn run(name: &str, to: &str) -> Result<Exit> {
         .map_err(|failure| failure.prefix(format!("cannot back up volume {name}")))?;
 
     let me = &local.node;
-    eprintln!("hotspare: the backup is complete; waiting for {me} to catch up");
+    say_error!("hotspare: the backup is complete; waiting for {me} to catch up");
     let has_caught_up = || {
         control::group_status(&local.group.name).is_some_and(|it| it.holder.as_ref() == Some(me))
             || ensure_in_sync(local).is_ok()
     };
     if !wait::until(CATCH_UP_TIMEOUT, 500, has_caught_up) {
-        eprintln!("hotspare: {me} is not in sync yet; see `hotspare status`");
+        say_error!("hotspare: {me} is not in sync yet; see `hotspare status`");
     }
     Ok(Exit::Done)
 }
@@ -113,7 +114,7 @@ fn check_target(local: &LocalVolume, to: &str) -> Result {
 fn copy(local: &LocalVolume, to: &str) -> Result {
     let name = &local.volume.name;
     let group = &local.group.name;
-    eprintln!(
+    say_error!(
         "hotspare: until it has caught up after the backup, {} gets no new writes and cannot take over group {group}",
         local.node
     );

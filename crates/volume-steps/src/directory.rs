@@ -4,6 +4,7 @@ use super::context::{DataDirectory, LocalVolume};
 use super::ownership::{IdKind, ids_in_acls};
 use super::rsync::DirectoryCopy;
 use super::{accounts, disk, probe, scope, service, tree, writers};
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{process, systemctl};
 use hotspare_protocol::volume::{Account, CopyPass, DataFacts, MigrationRole};

@@ -5,6 +5,7 @@ use super::probe::{self, capacity};
 use super::{sandbox, service};
 use hotspare_backing::offline;
 use hotspare_checks::locations::resolve;
+use hotspare_daemon::say;
 use hotspare_ipc::status::volume::VolumeStatus;
 use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};

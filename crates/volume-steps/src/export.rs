@@ -6,6 +6,7 @@ use super::directory::{
 };
 use super::rsync::DirectoryCopy;
 use super::{disk, probe, service, tree};
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
 use hotspare_protocol::volume::CopyPass;

@@ -3,6 +3,7 @@
 use super::context::LocalVolume;
 use super::{disk, probe, service};
 use hotspare_backing::offline;
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, process};
 use hotspare_protocol::volume::{ImageFacts, report_progress};

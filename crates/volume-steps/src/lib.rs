@@ -1,8 +1,5 @@
 //! The node side of cluster-wide volume commands: disks, directories and units on this host.
 
-#[macro_use]
-extern crate hotspare_daemon;
-
 mod accounts;
 pub mod backup;
 mod context;
@@ -21,6 +18,7 @@ mod tree;
 mod writers;
 
 use context::LocalVolume;
+use hotspare_daemon::say;
 use hotspare_node::{active, control};
 use hotspare_os::prelude::*;
 use hotspare_protocol::volume::{DiskIdentity, VolumeAction, VolumeState};

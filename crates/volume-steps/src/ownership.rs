@@ -227,12 +227,13 @@ fn attribute(file: &Path, name: &str) -> io::Result<Option<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_daemon::say_error;
     use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 
     #[test]
     fn modes_and_acls_follow_but_links_and_volumes_do_not() {
         if !nix::unistd::geteuid().is_root() {
-            return eprintln!("skipped: changing an owner requires root");
+            return say_error!("skipped: changing an owner requires root");
         }
         let root = tempfile::tempdir().unwrap();
         let [program, volume, link, shared] =

@@ -5,6 +5,7 @@ use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Group, Volume};
 use hotspare_core::eligibility::Cause;
+use hotspare_daemon::say;
 use hotspare_daemon::{identity, shell_quote};
 use hotspare_ipc::ControlRequest;
 use hotspare_node::units::{is_running, running_with_dependents};

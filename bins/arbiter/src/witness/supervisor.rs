@@ -5,7 +5,7 @@ use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, admitted, ensure_durable
 use crate::args::Args;
 use hotspare_config::Config;
 use hotspare_daemon::admission::Origin;
-use hotspare_daemon::{clusters, eprintln, identity};
+use hotspare_daemon::{clusters, identity, say_error};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, paths};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
@@ -38,7 +38,7 @@ pub fn supervise() -> Result<Exit> {
     let mut child = None;
     let mut next_start = Instant::now();
     if !clusters::files().any(|file| file.exists()) {
-        eprintln!(
+        say_error!(
             "waiting for a configuration; on a candidate, name this machine in `hotspare \
              setup` or `voters`"
         );
@@ -60,7 +60,7 @@ pub fn supervise() -> Result<Exit> {
             .take_if(|pid| waitpid(*pid, Some(WaitPidFlag::WNOHANG)) != Ok(WaitStatus::StillAlive))
             .is_some()
         {
-            eprintln!(
+            say_error!(
                 "the arbiter has exited; restarting it in {} s",
                 RESTART_DELAY.as_secs()
             );
@@ -78,7 +78,7 @@ pub fn supervise() -> Result<Exit> {
             match forked {
                 Ok(ForkResult::Child) => return vote(&configs, supervisor),
                 Ok(ForkResult::Parent { child: pid }) => child = Some(pid),
-                Err(error) => eprintln!("cannot start the arbiter: {error}"),
+                Err(error) => say_error!("cannot start the arbiter: {error}"),
             }
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -90,7 +90,7 @@ fn wait_for_disk() {
     for directory in [CONFIG_DIR, WITNESS_STATE].map(Path::new) {
         let is_missing = || directory.is_symlink() && !directory.exists();
         if is_missing() {
-            eprintln!(
+            say_error!(
                 "waiting for the target of {}; check that its disk is mounted",
                 directory.display()
             );
@@ -217,7 +217,7 @@ impl ConfigFile {
         let logged = self.refusal.take();
         if let Err(why) = result.map_err(String::from) {
             if logged.is_none_or(|(earlier, _)| earlier != why) {
-                eprintln!("ignoring {}: {why}", path.display());
+                say_error!("ignoring {}: {why}", path.display());
             }
             self.refusal = Some((why, Instant::now() + RESTART_DELAY));
         }

@@ -3,6 +3,7 @@
 use hotspare_checks::components;
 use hotspare_config::PATH;
 use hotspare_daemon::{active_config, permissions};
+use hotspare_daemon::{say, say_error};
 use hotspare_node::active;
 use hotspare_os::prelude::*;
 use hotspare_ui::format;
@@ -13,7 +14,7 @@ use std::path::Path;
 pub fn check(file: &Path) -> Result<Exit> {
     let config = match hotspare_config::load(file) {
         Err(hotspare_config::LoadError::Invalid(problems)) => {
-            eprint!("{}", problems.render(std::io::stderr().is_terminal()));
+            hotspare_daemon::print_error(problems.render(std::io::stderr().is_terminal()));
             return Ok(Exit::Config);
         }
         result => result?,
@@ -81,7 +82,7 @@ fn check_permissions(file: &Path) -> Exit {
     unreadable
         .iter()
         .chain(&writable)
-        .for_each(|why| eprintln!("hotspare: {why}"));
+        .for_each(|why| say_error!("hotspare: {why}"));
     if unreadable.is_some() {
         Exit::Config
     } else {

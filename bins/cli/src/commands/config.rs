@@ -4,6 +4,7 @@ use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest, read_state};
 use hotspare_cluster::refuse;
 use hotspare_cluster::reversal::{self, Route};
 use hotspare_daemon::{identity, print};
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
@@ -73,7 +74,7 @@ fn list(local: &ConfigState) -> Result<Exit> {
     for node in parse(&local.active)?.active_nodes() {
         match read_state(&node.name) {
             Ok(state) => active_on.push((node.name.clone(), state.revisions.last().cloned())),
-            Err(error) => eprintln!("hotspare: warning: {}: {}", node.name, error.reason),
+            Err(error) => say_error!("hotspare: warning: {}: {}", node.name, error.reason),
         }
     }
 

@@ -1,6 +1,7 @@
 //! `hotspare install`: install the units, users, rules and man pages that `cargo install` cannot. They are embedded in
 //! this binary, together with the scripts that `make install` and the packages use.
 
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
 use std::fs;

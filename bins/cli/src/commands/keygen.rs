@@ -1,6 +1,7 @@
 //! `hotspare keygen`: generate this node's key pair.
 
 use hotspare_daemon::identity;
+use hotspare_daemon::say_error;
 use hotspare_node::key::write;
 use hotspare_os::prelude::*;
 use hotspare_wire::Key;
@@ -22,7 +23,7 @@ pub fn keygen(out: &Path, force: bool) -> Result<Exit> {
         _ => failure!(CantCreate, "cannot write {shown}: {error}"),
     })?;
 
-    eprintln!(
+    say_error!(
         "hotspare: wrote the private key to {shown}; add this public key to the configuration:"
     );
     let printed = writeln!(std::io::stdout(), "{public}");

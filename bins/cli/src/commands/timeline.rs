@@ -1,6 +1,7 @@
 //! `hotspare timeline`: show the events of a failover or switchover.
 
 use hotspare_daemon::print;
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_status::timeline::{find, gather, page};
 use std::path::Path;

@@ -1,5 +1,6 @@
 //! Forwards the single-node `hotspare volume` commands to the programs that implement them.
 
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -12,7 +13,7 @@ pub fn forward_help() {
         && volume == "volume"
     {
         let error = cmd!(program, volume, command, "--help").exec();
-        eprintln!("hotspare: cannot run {}: {error}", program.display());
+        say_error!("hotspare: cannot run {}: {error}", program.display());
     }
 }
 

@@ -1,5 +1,6 @@
 //! `hotspare what-if`: predict the effect of a failure.
 
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_status::assessment::{assess, unknown_config};
 use hotspare_status::forecast::predict;

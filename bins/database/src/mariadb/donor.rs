@@ -6,6 +6,7 @@ use super::instance::Instance;
 use super::pipe;
 use crate::cluster::{GroupClient, Peer};
 use crate::error;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_os::process::{one_line, text};
 use std::io::Read;
@@ -94,7 +95,7 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
         if status.number("Rpl_semi_sync_master_wait_sessions") > 0
             && status.text("Rpl_semi_sync_master_clients") == "0"
         {
-            eprintln!(
+            say_error!(
                 "restarting {}, in which a schema change or a backup blocks the clone",
                 instance.unit
             );

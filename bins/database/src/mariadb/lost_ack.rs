@@ -10,6 +10,7 @@ use super::instance::password;
 use super::{Mariadb, applied, stamps};
 use crate::cluster::Peer;
 use crate::error;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -64,7 +65,7 @@ impl Mariadb {
             return Ok(());
         };
 
-        eprintln!("completing a commit that the standby has applied but not acknowledged");
+        say_error!("completing a commit that the standby has applied but not acknowledged");
         let offset = u32::try_from(size).map_err(error)?.to_le_bytes();
         let name = log.file_name().unwrap_or_default().as_encoded_bytes();
         let mut socket = self.connect_as(peer)?;

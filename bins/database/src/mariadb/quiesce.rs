@@ -6,6 +6,7 @@
 use super::instance::Instance;
 use crate::cluster;
 use crate::unit::Unit;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
@@ -53,7 +54,7 @@ pub fn quiesce(group: &str, unit: &str) -> Result {
         Err(Errno::ESRCH) => return Ok(()),
         killed => killed.context(Exit::OsErr, format!("cannot kill {unit}"))?,
     }
-    eprintln!(
+    say_error!(
         "killed {unit}, because a clean stop could acknowledge commits that the standby lacks: {failure}"
     );
     Ok(())

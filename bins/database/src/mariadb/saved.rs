@@ -9,6 +9,7 @@ use super::client::SESSION_OPTIONS;
 use super::gtid::Position;
 use super::instance::{BINARY_LOG, Instance, RELAY_LOG, log_number};
 use super::pipe;
+use hotspare_daemon::say_error;
 use hotspare_os::files::if_exists;
 use hotspare_os::prelude::*;
 use std::fs::{self, File, TryLockError};
@@ -169,7 +170,7 @@ pub fn replay(instance: &Instance, applied: Position) -> Result {
     if extractor.position != applied {
         instance.write(REPLAYING, "")?;
         owner.sync(&instance.data)?;
-        eprintln!(
+        say_error!(
             "replaying {} transactions from saved logs",
             extractor.position.count() - applied.count()
         );

@@ -8,6 +8,7 @@ use super::{Postgresql, archiver, fields, literal, padding};
 use crate::adapter::finding;
 use crate::cluster::{GroupClient, Peer};
 use hotspare_core::eligibility::Reason;
+use hotspare_daemon::say_error;
 use hotspare_os::files;
 use hotspare_os::prelude::*;
 use nix::sys::signal::Signal;
@@ -208,7 +209,7 @@ fn take_over(
     for name in left.iter().filter(|name| !archived.contains(name)) {
         change_status(server, name, "done", "ready")?;
         queued.push(name.clone());
-        eprintln!("archiving {name} for the previous primary");
+        say_error!("archiving {name} for the previous primary");
     }
     wake_archiver(server)?;
 
@@ -306,7 +307,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
         }
         if queued.contains(&failing) && is_refused(server, &failing, timeline, template)? {
             change_status(server, &failing, "ready", "done")?;
-            eprintln!("skipping {failing}, which archive_command refuses");
+            say_error!("skipping {failing}, which archive_command refuses");
             has_gap = true;
         }
         wake_archiver(server)?;

@@ -4,6 +4,7 @@ use super::{Postgresql, archive, array, consumers, inspect};
 use crate::adapter::{LOGIN_TIMEOUT, Role, finding, last_resort, notice};
 use crate::cluster::GroupClient;
 use hotspare_core::eligibility::Reason;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -89,7 +90,7 @@ fn remove_apply_delay(server: &mut Postgresql, role: Role) -> Result<Option<Reas
         return Ok(None);
     }
     if server.instance.configure(&[(NAME, Some("0"))])? {
-        eprintln!("resetting {NAME}, which would delay a failover");
+        say_error!("resetting {NAME}, which would delay a failover");
     }
     server.reload()?;
     Ok(Some(last_resort(

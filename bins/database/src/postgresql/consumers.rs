@@ -7,6 +7,7 @@ use super::{Postgresql, fields, number};
 use crate::adapter::{Role, finding, last_resort, notice};
 use crate::cluster::{GroupClient, Peer};
 use hotspare_core::eligibility::Reason;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 
 const FILE: &str = "hotspare.slots";
@@ -301,7 +302,7 @@ pub fn on_standby(
                 "the slot {name} retains WAL here (set sync_replication_slots = on)"
             )));
         } else {
-            eprintln!("dropping the replication slot {name}, which belongs to the primary");
+            say_error!("dropping the replication slot {name}, which belongs to the primary");
             server.query(&format!("SELECT pg_drop_replication_slot('{name}');"))?;
         }
     }

@@ -5,6 +5,7 @@
 
 use super::instance::Instance;
 use crate::process;
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 
@@ -67,11 +68,11 @@ pub fn for_start(instance: &Instance, is_primary: bool) -> Result<Vec<(&'static 
                 .arg("postgres"),
         ) {
             Ok(_) => return Ok(Vec::new()),
-            Err(failure) => eprintln!("cannot record the lower limits: {failure}"),
+            Err(failure) => say_error!("cannot record the lower limits: {failure}"),
         }
     }
     for (name, value) in &lowered {
-        eprintln!("keeping {name} at {value} until the primary has restarted with a lower value");
+        say_error!("keeping {name} at {value} until the primary has restarted with a lower value");
     }
     Ok(lowered)
 }

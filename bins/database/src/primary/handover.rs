@@ -3,6 +3,7 @@
 use crate::adapter::{Connection, Replication};
 use crate::cluster::GroupClient;
 use crate::{error, select};
+use hotspare_daemon::say_error;
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_os::prelude::*;
 use std::sync::{Arc, Mutex};
@@ -34,12 +35,12 @@ pub fn serve(cluster: &GroupClient, standbys: &Standbys) {
             if let Err(failure) =
                 select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint())
             {
-                eprintln!("cannot write a checkpoint before the switchover: {failure}");
+                say_error!("cannot write a checkpoint before the switchover: {failure}");
             }
             let result = await_consumers(cluster, standbys).and_then(|()| await_standbys(standbys));
             flushed = Some(
                 result
-                    .inspect_err(|it| eprintln!("aborting the switchover: {it}"))
+                    .inspect_err(|it| say_error!("aborting the switchover: {it}"))
                     .is_ok(),
             );
         }
@@ -61,7 +62,7 @@ fn await_consumers(cluster: &GroupClient, standbys: &Standbys) -> Result {
             .find_map(|standby| {
                 let checked = adapter.handover_obstacle(cluster, standby);
                 checked
-                    .inspect_err(|it| eprintln!("cannot check {}: {it}", standby.name))
+                    .inspect_err(|it| say_error!("cannot check {}: {it}", standby.name))
                     .ok()?
             });
         match obstacle {

@@ -1,5 +1,6 @@
 use super::paths::Paths;
 use super::*;
+use hotspare_os::failure;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 

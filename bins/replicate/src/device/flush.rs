@@ -8,7 +8,9 @@
 
 use super::topology::{self, BlockDevice};
 use super::{ioctl, teardown};
+use hotspare_daemon::say_error;
 use hotspare_daemon::{block, notify};
+use hotspare_os::cmd;
 use hotspare_os::{child, files};
 use nix::libc::{EBUSY, O_EXCL, O_NOCTTY, O_NONBLOCK};
 use std::fs::File;
@@ -107,13 +109,13 @@ pub fn run_helper(arguments: &[PathBuf]) -> ExitCode {
     for device in topology::top_down(&root) {
         // A file system that reports errors has already dropped the data, and leaving this node is the way to recover.
         if let Err(error) = flush_device(&device, stage) {
-            eprintln!("cannot flush {}: {error}", device.node().display());
+            say_error!("cannot flush {}: {error}", device.node().display());
         }
     }
     if stage == Stage::Final {
         teardown::tear_down(&root)
             .iter()
-            .for_each(|leftover| eprintln!("{leftover}"));
+            .for_each(|leftover| say_error!("{leftover}"));
     }
     ExitCode::SUCCESS
 }
@@ -175,7 +177,7 @@ fn shut_down(device: &BlockDevice) {
     let namespace = teardown::other_namespace(device);
     users.extend(namespace.iter().map(|(user, _)| user.clone()));
     if !users.is_empty() {
-        eprintln!(
+        say_error!(
             "the file system on {} is still in use: {}. Further access will fail.",
             device.name,
             users.join(", ")
@@ -197,7 +199,7 @@ fn shut_down(device: &BlockDevice) {
         .filter_map(|path| open_without_blocking(&path).ok())
         .find(is_on_device);
     if let Some(Err(error)) = file.as_ref().map(ioctl::shut_down) {
-        eprintln!(
+        say_error!(
             "cannot shut down the file system on {}: {error}",
             device.name
         );

@@ -5,6 +5,7 @@ use super::ioctl;
 use super::topology::{self, BlockDevice};
 use hotspare_daemon::block;
 use hotspare_os::Run;
+use hotspare_os::cmd;
 use hotspare_os::files;
 use hotspare_os::mounts::MountEntry;
 use std::fs::{self, File};

@@ -18,6 +18,7 @@ use hotspare_backing::offline::new_superblock;
 use hotspare_backing::signatures::{self, Signature, describe};
 use hotspare_config::{Group, Node, Volume};
 use hotspare_core::{Checkpoint, Epoch, NodeId};
+use hotspare_daemon::{say, say_error};
 use hotspare_os::prelude::*;
 use hotspare_volume::layout::PEERS_MAX;
 use hotspare_volume::{Range, SectorSizes, Superblock};
@@ -171,7 +172,7 @@ pub fn create(
 fn warn_about_hidden_data(volume: &Volume) {
     for place in volume.mounts().map(|mount| &mount.mount_point) {
         if std::fs::read_dir(place).is_ok_and(|mut entries| entries.next().is_some()) {
-            eprintln!(
+            say_error!(
                 "warning: {place} contains data that the empty volume will hide. \
                  To move it to the volume, see `hotspare volume add --help`."
             );

@@ -4,6 +4,7 @@
 use hotspare_backing::{length, offline};
 use hotspare_config::{BackingConfig, Config, Node, PATH, Volume};
 use hotspare_core::NodeId;
+use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity};
 use hotspare_volume::layout::{MetadataError, either_superblock, read_superblocks};
 use std::fs;

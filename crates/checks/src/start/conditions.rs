@@ -1,6 +1,7 @@
 //! Has systemd evaluate a unit's `Condition…=` and `Assert…=` settings.
 
 use super::links::leads_into;
+use hotspare_os::{cmd, fail};
 use hotspare_os::{paths, prelude::*, process};
 use hotspare_units::unit_files::{section, shared_list};
 use std::path::Path;

@@ -3,6 +3,7 @@
 use super::problem;
 use super::settings::StartSettings;
 use crate::Finding;
+use hotspare_os::{cmd, fail, failure};
 use hotspare_os::{prelude::*, process};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt;

@@ -7,6 +7,7 @@ use super::{problem, unit_problem};
 use crate::Finding;
 use crate::components::SEARCH_PATH;
 use crate::properties::{binds, is_chrooted};
+use hotspare_os::cmd;
 use hotspare_os::{prelude::*, process};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};

@@ -3,6 +3,7 @@
 use crate::distribute::{Rollout, RolloutOptions, newest};
 use crate::network::PortTest;
 use hotspare_daemon::clock;
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::{HostAction, SessionAction};
@@ -91,7 +92,7 @@ fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
     };
 
     if !copies {
-        eprintln!("hotspare: {node}: {label}");
+        say_error!("hotspare: {node}: {label}");
     }
     copies.then(|| ProgressBar::new(label))
 }

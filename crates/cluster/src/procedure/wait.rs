@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use hotspare_core::eligibility::Cause;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::replica::SyncState;
 use hotspare_ipc::{GroupStatus, Role};
 use hotspare_os::prelude::*;
@@ -176,7 +177,7 @@ fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result {
                 .collect::<Vec<_>>()
                 .join("; ");
             if state != shown {
-                eprintln!("hotspare: {state}");
+                say_error!("hotspare: {state}");
                 shown.clone_from(&state);
             }
             // A clone may take any time.
@@ -268,7 +269,7 @@ pub fn service_failure(
                 )));
             }
             if state != shown && now - began > QUIET_PERIOD {
-                eprintln!("hotspare: {state}");
+                say_error!("hotspare: {state}");
                 shown = state;
             }
         }

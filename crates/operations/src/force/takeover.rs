@@ -4,6 +4,7 @@ use hotspare_cluster::observation::Observation;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
+use hotspare_daemon::say;
 use hotspare_ipc::status::voter::VotingState;
 use hotspare_ipc::{ControlRequest, GroupStatus};
 use hotspare_node::active::voter_status;

@@ -5,6 +5,7 @@ use hotspare_config::{Config, FenceKind, PATH};
 use hotspare_core::joining::JoinStage;
 use hotspare_daemon::admission::{data::strands_data, leases::holder_is_replaced};
 use hotspare_daemon::identity;
+use hotspare_daemon::say_error;
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 use hotspare_ipc::{GroupStatus, NodeStatus};
 use hotspare_node::control;
@@ -312,7 +313,7 @@ pub fn check_fences(
         .filter_map(|peer| Node::ssh(&peer.name).text(&request).ok())
         .collect();
     if !fences_report_on(name, &outputs)? {
-        eprintln!(
+        say_error!(
             "hotspare: warning: not all fence devices of {name} answer. Make sure that they control the new machine, \
              and run on the other candidates: hotspare-fence test {name}"
         );

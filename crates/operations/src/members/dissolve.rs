@@ -3,6 +3,7 @@
 use super::checks;
 use hotspare_cluster::{ensure_no_problems, volume_config};
 use hotspare_config::{Config, Group, PATH};
+use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::require_root;
 use hotspare_os::paths::CONFIG_BACKUP;
 use hotspare_os::prelude::*;
@@ -146,7 +147,7 @@ pub fn dissolve(yes: bool) -> Result<Exit> {
             "left the cluster and keeps running its services"
         };
         call(name, &NodeRequest::Leave { keep })?;
-        eprintln!("hotspare: {name}: {what}");
+        say_error!("hotspare: {name}: {what}");
     }
 
     for net in config

@@ -1,6 +1,7 @@
 //! Keeps the cluster that `setup` creates or continues apart from the other clusters of its machines.
 
 use super::{FactsByNode, SetupOptions, has_same_nodes};
+use hotspare_cluster::refuse;
 use hotspare_config::Node;
 use hotspare_daemon::clusters::unused_name;
 use hotspare_daemon::identity;

@@ -3,6 +3,7 @@
 use super::{FactsByNode, SetupOptions, VOLUME};
 use hotspare_cluster::migration::{Migration, interrupted_source};
 use hotspare_cluster::procedure::Cluster;
+use hotspare_cluster::refuse;
 use hotspare_cluster::volume::ClusterVolume;
 use hotspare_cluster::volume_config;
 use hotspare_config::PATH;

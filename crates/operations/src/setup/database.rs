@@ -1,6 +1,7 @@
 //! `hotspare setup --database`: finds the node that has the data, and checks that the others can follow it.
 
 use super::SetupOptions;
+use hotspare_cluster::refuse;
 use hotspare_cluster::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PAIR_ADAPTERS, PATH, quoted};
 use hotspare_ipc::replica::Inspection;

@@ -4,6 +4,7 @@ use super::{FactsByNode, SetupOptions, addresses, database, has_same_nodes};
 use hotspare_checks::host::SYSTEMD_MIN;
 use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::network::{source_address, ssh_address};
+use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_remote::login;
 use ipnetwork::IpNetwork;
@@ -63,7 +64,7 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
         .zip(clocks.iter().min())
         .is_some_and(|(most, least)| most - least > CLOCK_SKEW_MAX + args.nodes.len() as u64)
     {
-        eprintln!(
+        say_error!(
             "hotspare: warning: the nodes' clocks differ. Failover is not affected, but log timestamps will not \
              line up. Enable NTP with `timedatectl set-ntp true`."
         );

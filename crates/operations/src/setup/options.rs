@@ -2,6 +2,7 @@
 
 use super::probes::ProbeLine;
 use super::{FactsByNode, VOLUME, has_same_nodes};
+use hotspare_cluster::refuse;
 use hotspare_cluster::{preflight_error, volume_config};
 use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
 use hotspare_core::timetable::Timetable;

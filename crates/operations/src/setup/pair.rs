@@ -4,6 +4,7 @@ use super::{FactsByNode, SetupOptions, gather_facts, has_same_nodes};
 use hotspare_cluster::lines::quoted_list;
 use hotspare_cluster::preflight_error;
 use hotspare_cluster::quorum_disk::{DiskPlan, line};
+use hotspare_cluster::refuse;
 use hotspare_config::{Config, PATH};
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;

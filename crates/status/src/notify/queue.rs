@@ -1,5 +1,6 @@
 //! Notifications that have not been delivered yet. They are retried with back-off and survive a restart.
 
+use hotspare_daemon::say_error;
 use hotspare_node::hook::Notification;
 use hotspare_os::{files, prelude::*};
 use hotspare_ui::format::span;
@@ -44,7 +45,7 @@ impl Queue {
         let earlier: Vec<usize> = (0..self.pending.len()).filter(same_group).collect();
         if earlier.len() >= PENDING_MAX {
             let Notification { group, event, .. } = self.pending.remove(earlier[0]).notification;
-            eprintln!("{group}: dropped the \"{event}\" notification: too many are pending");
+            say_error!("{group}: dropped the \"{event}\" notification: too many are pending");
         }
         self.pending.push(Pending {
             notification,
@@ -92,11 +93,11 @@ impl Queue {
                         || (older.notification.event == "moved") != (event == "moved")
                 }),
                 Err(why) if age >= LIFETIME => {
-                    eprintln!("{group}: giving up on the \"{event}\" notification: {why}")
+                    say_error!("{group}: giving up on the \"{event}\" notification: {why}")
                 }
                 Err(why) => {
                     let delay = age.clamp(RETRY_MIN, RETRY_MAX);
-                    eprintln!(
+                    say_error!(
                         "{group}: cannot send the \"{event}\" notification: {why}; retrying in {} s",
                         delay.as_secs()
                     );
@@ -112,7 +113,7 @@ impl Queue {
 
     fn save(&self) {
         if let Err(error) = files::write_json(&self.file, &self.pending, 0o644) {
-            eprintln!("{error}; a restart would lose pending notifications");
+            say_error!("{error}; a restart would lose pending notifications");
         }
     }
 }

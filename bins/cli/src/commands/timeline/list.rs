@@ -1,6 +1,7 @@
 //! `hotspare timeline --list`: merge the takeover history of all candidates.
 
 use hotspare_daemon::print;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::moves::FailoverRecord;
 use hotspare_node::node;
 use hotspare_os::prelude::*;
@@ -19,7 +20,7 @@ pub fn list(group: &str, json: bool) -> Result<Exit> {
         };
         match history {
             Ok(records) => entries.push(records),
-            Err(why) => eprintln!("hotspare: cannot read the history of {node}: {why}"),
+            Err(why) => say_error!("hotspare: cannot read the history of {node}: {why}"),
         }
     }
     if entries.is_empty() {

@@ -6,6 +6,7 @@ use crate::storage::local_backing;
 use hotspare_backing::{length, offline, signatures};
 use hotspare_config::{BackingConfig, Group, Node, Volume};
 use hotspare_daemon::notify;
+use hotspare_daemon::say;
 use hotspare_ipc::{Client, GroupStatus};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
