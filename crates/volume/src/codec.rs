@@ -9,6 +9,8 @@
 //! Messages that carry history ([`crate::history`]) or [`SectorSizes`] have their own kinds. Without these fields, the
 //! encoding is that of the first release. They are only sent to peers that announce support in the handshake.
 
+mod kind;
+
 use crate::geometry::{BLOCK, PIECE_BLOCKS};
 use crate::history::{HistoryMark, Incarnations, ReplicaProgress};
 use crate::layout::PEERS_MAX;
@@ -24,9 +26,6 @@ pub const DATA_MAX: usize = (BLOCK * PIECE_BLOCKS) as usize;
 pub const MESSAGE_MAX: usize = DATA_MAX + (64 << 20);
 /// The number of bytes per checksum.
 const CHECKSUM_CHUNK: usize = 4096;
-/// The kinds of a write and of a resync's copy without checksums.
-const PLAIN_WRITE: u8 = 14;
-const PLAIN_COPY: u8 = 15;
 
 /// A decoded message in either direction, with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,8 +48,8 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
 pub fn encode_without_checksums(message: &ToReplica, data: &[u8]) -> Vec<u8> {
     let mut w = encode_header(message);
     match message {
-        ToReplica::Write { .. } => w.0[4] = PLAIN_WRITE,
-        ToReplica::Copy { .. } => w.0[4] = PLAIN_COPY,
+        ToReplica::Write { .. } => w.0[4] = kind::PLAIN_WRITE,
+        ToReplica::Copy { .. } => w.0[4] = kind::PLAIN_COPY,
         _ => {}
     }
     finish(w, data.len())
@@ -72,9 +71,9 @@ fn encode_header(message: &ToReplica) -> Writer {
             let past = sectors.is_some()
                 || (*known, *starts) != (HistoryMark::default(), Incarnations::default());
             w.u8(match sectors {
-                Some(_) => 12,
-                None if past => 9,
-                None => 1,
+                Some(_) => kind::HELLO_WITH_SECTORS,
+                None if past => kind::HELLO_WITH_HISTORY,
+                None => kind::HELLO,
             });
             [*volume, *size, epoch.0, *generation]
                 .into_iter()
@@ -101,7 +100,7 @@ fn encode_header(message: &ToReplica) -> Writer {
             range,
             durable,
         } => {
-            w.u8(2);
+            w.u8(kind::WRITE);
             w.u64(*number);
             w.u8(match what {
                 WriteKind::Data => 0,
@@ -113,26 +112,34 @@ fn encode_header(message: &ToReplica) -> Writer {
             w.bool(*durable);
         }
         ToReplica::Copy { copy, last, range } => {
-            w.u8(3);
+            w.u8(kind::COPY);
             [*copy, *last, range.at, range.len]
                 .into_iter()
                 .for_each(|word| w.u64(word));
         }
         ToReplica::Flush { flush } => {
-            w.u8(4);
+            w.u8(kind::FLUSH);
             w.u64(*flush);
         }
         ToReplica::Join { at, durable } => {
-            w.u8(if has_history(durable) { 10 } else { 5 });
+            w.u8(if has_history(durable) {
+                kind::JOIN_WITH_HISTORY
+            } else {
+                kind::JOIN
+            });
             w.u64(*at);
             put_durable(&mut w, durable);
         }
         ToReplica::Durable(durable) => {
-            w.u8(if has_history(durable) { 11 } else { 6 });
+            w.u8(if has_history(durable) {
+                kind::DURABLE_WITH_HISTORY
+            } else {
+                kind::DURABLE
+            });
             put_durable(&mut w, durable);
         }
         ToReplica::Grow { size } => {
-            w.u8(8);
+            w.u8(kind::GROW);
             w.u64(*size);
         }
         ToReplica::Check {
@@ -140,7 +147,7 @@ fn encode_header(message: &ToReplica) -> Writer {
             range,
             digest,
         } => {
-            w.u8(7);
+            w.u8(kind::CHECK);
             [*check, range.at, range.len]
                 .into_iter()
                 .for_each(|word| w.u64(word));
@@ -200,7 +207,7 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
     let mut w = Writer(vec![0; 4]);
     match message {
         ToPrimary::Welcome { room, differs } => {
-            w.u8(16);
+            w.u8(kind::WELCOME);
             w.u64(*room);
             w.u64(differs.len() as u64);
             for run in differs.chunk_by(|one, other| one == other) {
@@ -209,7 +216,7 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             }
         }
         ToPrimary::Refused { why } => {
-            w.u8(17);
+            w.u8(kind::REFUSED);
             let (kind, word) = match why {
                 SessionRefusal::LaterEpoch(epoch) => (0, epoch.0),
                 SessionRefusal::OtherGeneration(generation) => (1, *generation),
@@ -224,48 +231,48 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             w.u64(word);
         }
         ToPrimary::Wrote { number } => {
-            w.u8(18);
+            w.u8(kind::WROTE);
             w.u64(*number);
         }
         ToPrimary::Copied { copy } => {
-            w.u8(19);
+            w.u8(kind::COPIED);
             w.u64(*copy);
         }
         ToPrimary::Flushed {
             flush,
             replica_progress,
         } if *replica_progress == ReplicaProgress::default() => {
-            w.u8(20);
+            w.u8(kind::FLUSHED);
             w.u64(*flush);
         }
         ToPrimary::Flushed {
             flush,
             replica_progress,
         } => {
-            w.u8(25);
+            w.u8(kind::FLUSHED_WITH_HISTORY);
             w.u64(*flush);
             put_progress(&mut w, *replica_progress);
         }
         ToPrimary::Joined { replica_progress }
             if *replica_progress == ReplicaProgress::default() =>
         {
-            w.u8(21)
+            w.u8(kind::JOINED)
         }
         ToPrimary::Joined { replica_progress } => {
-            w.u8(26);
+            w.u8(kind::JOINED_WITH_HISTORY);
             put_progress(&mut w, *replica_progress);
         }
-        ToPrimary::Restarting => w.u8(24),
+        ToPrimary::Restarting => w.u8(kind::RESTARTING),
         ToPrimary::Retained { all } => {
-            w.u8(27);
+            w.u8(kind::RETAINED);
             w.bool(*all);
         }
         ToPrimary::Grown { size } => {
-            w.u8(23);
+            w.u8(kind::GROWN);
             w.u64(*size);
         }
         ToPrimary::Checked { check, same } => {
-            w.u8(22);
+            w.u8(kind::CHECKED);
             w.u64(*check);
             w.bool(*same);
         }
@@ -280,7 +287,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     let mut r = Reader(bytes);
     let kind = r.u8()?;
     let message = match kind {
-        1 | 9 | 12 => {
+        kind::HELLO | kind::HELLO_WITH_HISTORY | kind::HELLO_WITH_SECTORS => {
             let [volume, size, epoch, generation] = [r.u64()?, r.u64()?, r.u64()?, r.u64()?];
             let terms = match r.u8()? {
                 0 => SessionMode::Resync,
@@ -294,13 +301,15 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 }
             };
             let (mut known, mut starts) = (HistoryMark::default(), Incarnations::default());
-            if kind != 1 {
+            if kind != kind::HELLO {
                 (known, starts.compared) = (read_mark(&mut r)?, Epoch(r.u64()?));
                 for start in &mut starts.all {
                     *start = (r.u64()?, r.u64()?);
                 }
             }
-            let sectors = (kind == 12).then(|| read_sectors(&mut r)).transpose()?;
+            let sectors = (kind == kind::HELLO_WITH_SECTORS)
+                .then(|| read_sectors(&mut r))
+                .transpose()?;
             ToReplica::Hello {
                 volume,
                 size,
@@ -312,7 +321,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 sectors,
             }
         }
-        2 | PLAIN_WRITE => {
+        kind::WRITE | kind::PLAIN_WRITE => {
             let number = r.u64()?;
             let what = match r.u8()? {
                 0 => WriteKind::Data,
@@ -336,7 +345,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 durable: r.bool()?,
             }
         }
-        3 | PLAIN_COPY => {
+        kind::COPY | kind::PLAIN_COPY => {
             let [copy, last] = [r.u64()?, r.u64()?];
             ToReplica::Copy {
                 copy,
@@ -347,14 +356,16 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 },
             }
         }
-        4 => ToReplica::Flush { flush: r.u64()? },
-        5 | 10 => ToReplica::Join {
+        kind::FLUSH => ToReplica::Flush { flush: r.u64()? },
+        kind::JOIN | kind::JOIN_WITH_HISTORY => ToReplica::Join {
             at: r.u64()?,
-            durable: read_durable(&mut r, kind == 10)?,
+            durable: read_durable(&mut r, kind == kind::JOIN_WITH_HISTORY)?,
         },
-        6 | 11 => ToReplica::Durable(read_durable(&mut r, kind == 11)?),
-        8 => ToReplica::Grow { size: r.u64()? },
-        7 => {
+        kind::DURABLE | kind::DURABLE_WITH_HISTORY => {
+            ToReplica::Durable(read_durable(&mut r, kind == kind::DURABLE_WITH_HISTORY)?)
+        }
+        kind::GROW => ToReplica::Grow { size: r.u64()? },
+        kind::CHECK => {
             let (check, range) = (
                 r.u64()?,
                 Range {
@@ -377,9 +388,11 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
             range,
             ..
         }
-        | ToReplica::Copy { range, .. } => {
-            read_data(&mut r, range.len, !matches!(kind, PLAIN_WRITE | PLAIN_COPY))?
-        }
+        | ToReplica::Copy { range, .. } => read_data(
+            &mut r,
+            range.len,
+            !matches!(kind, kind::PLAIN_WRITE | kind::PLAIN_COPY),
+        )?,
         _ => &[],
     };
     if r.0.is_empty() {
@@ -467,7 +480,7 @@ fn read_data<'a>(r: &mut Reader<'a>, length: u64, has_sums: bool) -> Result<&'a 
 
 fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPrimary, Malformed> {
     let message = match kind {
-        16 => {
+        kind::WELCOME => {
             let (room, count) = (r.u64()?, r.u64()?);
             let length = usize::try_from(count)
                 .ok()
@@ -485,7 +498,7 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
             }
             ToPrimary::Welcome { room, differs }
         }
-        17 => {
+        kind::REFUSED => {
             let (kind, word) = (r.u8()?, r.u64()?);
             let why = match kind {
                 0 => SessionRefusal::LaterEpoch(Epoch(word)),
@@ -505,29 +518,29 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
             };
             ToPrimary::Refused { why }
         }
-        18 => ToPrimary::Wrote { number: r.u64()? },
-        19 => ToPrimary::Copied { copy: r.u64()? },
-        20 => ToPrimary::Flushed {
+        kind::WROTE => ToPrimary::Wrote { number: r.u64()? },
+        kind::COPIED => ToPrimary::Copied { copy: r.u64()? },
+        kind::FLUSHED => ToPrimary::Flushed {
             flush: r.u64()?,
             replica_progress: ReplicaProgress::default(),
         },
-        25 => ToPrimary::Flushed {
+        kind::FLUSHED_WITH_HISTORY => ToPrimary::Flushed {
             flush: r.u64()?,
             replica_progress: read_progress(&mut r)?,
         },
-        21 => ToPrimary::Joined {
+        kind::JOINED => ToPrimary::Joined {
             replica_progress: ReplicaProgress::default(),
         },
-        26 => ToPrimary::Joined {
+        kind::JOINED_WITH_HISTORY => ToPrimary::Joined {
             replica_progress: read_progress(&mut r)?,
         },
-        24 => ToPrimary::Restarting,
-        27 => ToPrimary::Retained { all: r.bool()? },
-        22 => ToPrimary::Checked {
+        kind::RESTARTING => ToPrimary::Restarting,
+        kind::RETAINED => ToPrimary::Retained { all: r.bool()? },
+        kind::CHECKED => ToPrimary::Checked {
             check: r.u64()?,
             same: r.bool()?,
         },
-        23 => ToPrimary::Grown { size: r.u64()? },
+        kind::GROWN => ToPrimary::Grown { size: r.u64()? },
         value => {
             return Err(Malformed::Unknown {
                 what: "replication message",
