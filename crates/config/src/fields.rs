@@ -15,6 +15,15 @@ pub struct Spanned<T> {
     pub span: SourceSpan,
 }
 
+impl<T: Default> Default for Spanned<T> {
+    fn default() -> Self {
+        Self {
+            value: T::default(),
+            span: 0.into(),
+        }
+    }
+}
+
 impl<T: Copy> Spanned<T> {
     /// Returns the value if it is in `range`, and otherwise reports the setting `name`.
     pub fn check_range<U: TryFrom<T> + PartialOrd>(

@@ -1,13 +1,15 @@
 //! Maps the KDL document to raw values, checking keywords, argument counts and types. `rules` validates the values.
 
 mod address;
+mod group;
 mod stack;
 
 pub use address::{RawAddress, RawAttach, RawRoute};
+pub use group::RawGroup;
 
 use crate::fields::{
-    Spanned, arguments, check_properties, duration_argument, duration_property, example,
-    integer_argument, integer_property, name_span, property, reject_children, report,
+    Spanned, arguments, check_properties, duration_property, example, integer_property, name_span,
+    property, reject_children, report,
 };
 use crate::limits;
 use crate::problem::{Problem, suggest};
@@ -72,65 +74,6 @@ pub struct RawFence {
     /// Keys and values.
     pub options: Vec<(Spanned<String>, Spanned<String>)>,
     pub secrets: Vec<(Spanned<String>, Spanned<String>)>,
-}
-
-/// A `group` block before validation.
-pub struct RawGroup {
-    pub name: Spanned<String>,
-    pub candidates: Vec<Spanned<String>>,
-    pub outage_budget: Option<Spanned<Duration>>,
-    pub failback: Option<Spanned<String>>,
-    pub health: Option<Spanned<String>>,
-    pub on_hang: Option<Spanned<String>>,
-    pub boot_grace: Option<Spanned<Duration>>,
-    pub hold_down: Option<Spanned<Duration>>,
-    pub moves_per_hour: Option<Spanned<i128>>,
-    pub addresses: Vec<RawAddress>,
-    pub footprint: Option<Spanned<String>>,
-    pub address_order: Option<Spanned<String>>,
-    pub hostname: Option<Spanned<String>>,
-    pub units: Vec<Spanned<String>>,
-    pub probes: Vec<RawProbe>,
-    pub uplinks: Vec<RawProbe>,
-    pub checks: Vec<RawProbe>,
-    pub standby_units: Vec<Spanned<String>>,
-    pub volumes: Vec<RawVolume>,
-    pub replica: Option<RawReplica>,
-    pub removed_data: Option<Spanned<String>>,
-    pub shared: Vec<RawDisk>,
-    pub proofs: Vec<Spanned<String>>,
-    pub follows: Option<Spanned<String>>,
-    /// An empty list means all other groups.
-    pub apart: Option<Vec<Spanned<String>>>,
-    pub priority: Option<Spanned<i128>>,
-}
-
-impl RawGroup {
-    /// Whether the group runs nothing, which makes it a lock for scripts.
-    pub fn is_lock(&self) -> bool {
-        self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none()
-    }
-
-    /// Returns whether `node` is a candidate, and reports it if not.
-    pub fn check_candidate(&self, node: &Spanned<String>, problems: &mut Vec<Problem>) -> bool {
-        let known = self.candidate_names();
-        let is_known = known.contains(&node.value.as_str());
-        if !is_known {
-            let message = format!(
-                "\"{}\" is not a candidate of group \"{}\"",
-                node.value, self.name.value
-            );
-            report(problems, node.span, message, suggest(&node.value, &known));
-        }
-        is_known
-    }
-
-    pub fn candidate_names(&self) -> Vec<&str> {
-        self.candidates
-            .iter()
-            .map(|candidate| candidate.value.as_str())
-            .collect()
-    }
 }
 
 /// A `replica` line before validation.
@@ -222,33 +165,6 @@ const VOLUME: &[&str] = &[
     "abandon",
 ];
 const FORCED: [&str; 3] = ["lost", "back", "votes"];
-const GROUP: &[&str] = &[
-    "candidates",
-    "outage-budget",
-    "failback",
-    "health",
-    "boot-grace",
-    "hold-down",
-    "moves-per-hour",
-    "address",
-    "unit",
-    "probe",
-    "uplink",
-    "check",
-    "standby-unit",
-    "volume",
-    "replica",
-    "removed-data",
-    "shared",
-    "proof",
-    "follows",
-    "apart",
-    "priority",
-    "address-order",
-    "hostname",
-    "on-hang",
-    "footprint",
-];
 
 /// Whether `name` is a top-level keyword.
 pub fn is_top_level(name: &str) -> bool {
@@ -298,7 +214,7 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
             "quorum-disk" => raw
                 .quorum_disks
                 .extend(crate::quorum_disks::read(node, problems)),
-            "group" => raw.groups.extend(group(node, problems)),
+            "group" => raw.groups.extend(group::read(node, problems)),
             "cluster" | "heartbeat" | "voters" | "previous-voters" | "forced" => {}
             other => report_unknown(node, other, TOP_LEVEL, "the configuration", problems),
         }
@@ -535,64 +451,6 @@ fn pairs(node: &KdlNode, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, S
     names.filter_map(pair).collect()
 }
 
-fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
-    check_properties(node, &[], problems);
-    let name = arguments(node, 1..=1, "one name", problems).pop();
-    let mut group = RawGroup {
-        name: Spanned {
-            value: String::new(),
-            span: name_span(node),
-        },
-        candidates: Vec::new(),
-        outage_budget: None,
-        failback: None,
-        health: None,
-        on_hang: None,
-        boot_grace: None,
-        hold_down: None,
-        moves_per_hour: None,
-        addresses: Vec::new(),
-        address_order: None,
-        footprint: None,
-        hostname: None,
-        units: Vec::new(),
-        probes: Vec::new(),
-        uplinks: Vec::new(),
-        checks: Vec::new(),
-        standby_units: Vec::new(),
-        volumes: Vec::new(),
-        replica: None,
-        removed_data: None,
-        shared: Vec::new(),
-        proofs: Vec::new(),
-        follows: None,
-        apart: None,
-        priority: None,
-    };
-    let mut keywords = SeenKeywords::default();
-    for child in node.iter_children() {
-        let name = child.name().value();
-        let repeatable = matches!(
-            name,
-            "address"
-                | "unit"
-                | "probe"
-                | "uplink"
-                | "check"
-                | "standby-unit"
-                | "volume"
-                | "shared"
-        );
-        if !GROUP.contains(&name) {
-            report_unknown(child, name, GROUP, "`group`", problems);
-        } else if repeatable || keywords.first(child, problems) {
-            group_child(child, name, &mut group, problems);
-        }
-    }
-    group.name = name?;
-    Some(group)
-}
-
 fn probe(node: &KdlNode, takes: &'static str, problems: &mut Vec<Problem>) -> RawProbe {
     check_properties(
         node,
@@ -732,105 +590,4 @@ fn shared(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawDisk> {
         }
     }
     device.map(|device| RawDisk { device, mounts })
-}
-
-fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut Vec<Problem>) {
-    match name {
-        "outage-budget" => group.outage_budget = duration_argument(child, problems),
-        "boot-grace" => group.boot_grace = duration_argument(child, problems),
-        "hold-down" => group.hold_down = duration_argument(child, problems),
-        "moves-per-hour" => group.moves_per_hour = integer_argument(child, problems),
-        "priority" => group.priority = integer_argument(child, problems),
-        "probe" => group.probes.push(probe(
-            child,
-            "a type (\"http\", \"tcp\" or \"exec\") and a target",
-            problems,
-        )),
-        "uplink" | "check" => {
-            let list = if name == "check" {
-                &mut group.checks
-            } else {
-                &mut group.uplinks
-            };
-            list.push(probe(
-                child,
-                "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target",
-                problems,
-            ))
-        }
-        "volume" => group.volumes.extend(volume(child, problems)),
-        "replica" => group.replica = replica(child, problems),
-        "shared" => group.shared.extend(shared(child, problems)),
-        "address" => group.addresses.extend(address::read(child, problems)),
-        _ => {
-            check_properties(child, &[], problems);
-            reject_children(child, problems);
-            match name {
-                "candidates" => {
-                    group.candidates = arguments(
-                        child,
-                        1..=usize::MAX,
-                        "node names in order of preference",
-                        problems,
-                    );
-                }
-                "proof" => {
-                    group.proofs = arguments(
-                        child,
-                        1..=usize::MAX,
-                        "the accepted fencing proofs",
-                        problems,
-                    )
-                }
-                "failback" => {
-                    group.failback =
-                        arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop()
-                }
-                "removed-data" => {
-                    group.removed_data =
-                        arguments(child, 1..=1, "a data generation", problems).pop()
-                }
-                "footprint" => {
-                    group.footprint =
-                        arguments(child, 1..=1, "\"warn\" or \"enforce\"", problems).pop()
-                }
-                "address-order" => {
-                    group.address_order =
-                        arguments(child, 1..=1, "\"last\" or \"first\"", problems).pop()
-                }
-                "hostname" => {
-                    group.hostname = arguments(child, 1..=1, "one host name", problems).pop()
-                }
-                "follows" => {
-                    group.follows = arguments(child, 1..=1, "the name of one group", problems).pop()
-                }
-                "apart" => {
-                    group.apart = Some(arguments(
-                        child,
-                        0..=usize::MAX,
-                        "the names of groups",
-                        problems,
-                    ))
-                }
-                "health" => {
-                    group.health = arguments(child, 1..=1, "\"tell\" or \"move\"", problems).pop()
-                }
-                "on-hang" => {
-                    group.on_hang =
-                        arguments(child, 1..=1, "\"warn\" or \"failover\"", problems).pop()
-                }
-                "unit" => {
-                    group
-                        .units
-                        .extend(arguments(child, 1..=1, "the name of one unit", problems))
-                }
-                _ => group.standby_units.extend(arguments(
-                    child,
-                    1..=1,
-                    "the name of one unit",
-                    problems,
-                )),
-            }
-        }
-    }
 }
