@@ -61,12 +61,15 @@ pub fn run() -> ! {
     let mut watch = None;
     let mut gates = BTreeMap::<String, OpenGate>::new();
     loop {
-        let unchanged = sources.as_ref().filter(|(inotify, _)| {
-            let previous =
-                std::mem::replace(&mut watch, inotify.add_watch(paths::GATES, events).ok());
-            inotify.read_events().is_err() && watch.is_some() && watch == previous
-        });
-        if unchanged.is_none() || gates.values().any(|gate| gate.page.is_none()) {
+        let mut is_unchanged = false;
+        if let Some((inotify, _)) = &sources {
+            // A directory that has been replaced gets a new watch.
+            let current = inotify.add_watch(paths::GATES, events).ok();
+            let has_events = inotify.read_events().is_ok();
+            is_unchanged = !has_events && current.is_some() && current == watch;
+            watch = current;
+        }
+        if !is_unchanged || gates.values().any(|gate| gate.page.is_none()) {
             let open = files::names(paths::GATES).filter_map(|name| {
                 let group = name.strip_suffix(".open")?;
                 let mut gate = gates.remove(group).unwrap_or_default();
@@ -83,8 +86,8 @@ pub fn run() -> ! {
             .map(|(group, gate)| gate.enforce(group, now).unwrap_or(next_scan))
             .min()
             .unwrap_or(next_scan);
-        match unchanged {
-            Some((inotify, timer)) if timer.set(wake).is_ok() => {
+        match &sources {
+            Some((inotify, timer)) if is_unchanged && timer.set(wake).is_ok() => {
                 let mut ready =
                     [inotify.as_fd(), timer.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
                 let _ = poll(&mut ready, PollTimeout::NONE);

@@ -258,8 +258,7 @@ fn faults_outside_any_group_reach_every_renderer() {
         let mut checks = Report::default();
         doctor::report_verdict(&verdict, &snapshot.me, &mut checks);
         assert!(
-            checks.0[0].grade == hotspare_checks::Grade::Warn
-                && checks.0[0].text.contains(words)
+            checks.0[0].grade == hotspare_checks::Grade::Warn && checks.0[0].text.contains(words)
         );
         let alerts = notify::subjects(&snapshot)
             .into_iter()
