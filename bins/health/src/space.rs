@@ -52,18 +52,20 @@ fn select(table: Vec<MountEntry>, groups: &BTreeMap<String, String>) -> Vec<Moun
         let is_overlay = entry.kind == "overlay";
         let group = groups.get(&place).cloned();
         let is_used = place == "/" || group.is_some() || (is_below(&MONITORED) && !is_overlay);
+        let read_only = !is_overlay
+            && entry
+                .options
+                .iter()
+                .any(|it| matches!(it.as_str(), "ro" | "emergency_ro" | "shutdown"));
+        // A tmpfs has no disk that could fail. It was sealed on purpose, as systemd does with credentials.
+        let is_writable = entry.writable && !(read_only && entry.kind == "tmpfs");
 
-        if is_used && entry.writable && !is_below(&IGNORED) && LOCAL.contains(&entry.kind.as_str())
-        {
+        if is_used && is_writable && !is_below(&IGNORED) && LOCAL.contains(&entry.kind.as_str()) {
             mounts.push(Mount {
                 place,
                 device: super::numbers(entry.device),
                 source: entry.source,
-                read_only: !is_overlay
-                    && entry
-                        .options
-                        .iter()
-                        .any(|it| matches!(it.as_str(), "ro" | "emergency_ro" | "shutdown")),
+                read_only,
                 group,
             });
         }
@@ -158,6 +160,7 @@ mod tests {
 31 22 0:44 / /variety rw - tmpfs tmpfs rw
 32 22 0:45 / /var/lib/docker/overlay2/1/merged rw - overlay overlay rw
 33 22 0:46 / /run/user/1000 rw - tmpfs tmpfs rw
+34 22 0:47 / /run/credentials/shop.service rw,nosuid - tmpfs none ro,size=1024k
 ";
 
     fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
