@@ -251,6 +251,7 @@ pub fn render_support(
     let mut files = cleanup::render(group, members, unit_files);
     files.extend(hostname::render(group, members, unit_files));
     files.extend(addresses::early_claim(group, unit_files));
+    files.extend(roles::keep_network(group, unit_files));
 
     let backstop = "hotspare-backstop.service";
     files.insert(

@@ -81,6 +81,14 @@ impl UnitFiles {
         self.entries.contains_key(unit)
     }
 
+    /// Lists the files and directories whose names begin with `prefix`.
+    pub(crate) fn names_from(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        self.entries
+            .keys()
+            .map(String::as_str)
+            .filter(move |name| name.starts_with(prefix))
+    }
+
     /// Returns whether files change more than the environment of the generated units with this prefix.
     pub(crate) fn overrides(&self, prefix: &str) -> bool {
         let is_changed = |unit: &str| {
@@ -88,9 +96,8 @@ impl UnitFiles {
                 .iter()
                 .any(|(key, values)| key != "Environment" && !values.is_empty())
         };
-        self.entries
-            .keys()
-            .any(|name| name.starts_with(prefix) && name.strip_suffix(".d").is_none_or(is_changed))
+        self.names_from(prefix)
+            .any(|name| name.strip_suffix(".d").is_none_or(is_changed))
     }
 
     pub(crate) fn resolve_alias<'a>(&'a self, unit: &'a str) -> &'a str {
