@@ -1,14 +1,16 @@
 //! Enforces the lease deadline, from the moment the gate opens until the group has stopped.
 //!
 //! ```text
-//!  0 -- renewals move it --> 8/12 addresses off   9/12 kill the slice   10/12 reboot(2)
+//!  0 -- renewals move it --> 8/12 addresses off   9/12 kill or freeze   10/12 reboot(2) if needed
 //! ```
-//! After [`Guard::new`] the guard does not allocate and depends only on the lease page, two cgroup files and a netlink
+//! Until it has halted the group, the guard depends only on the lease page, the cgroup's files and a netlink
 //! socket. It sleeps until the next step and rereads the page before acting. The lease client may wake it earlier.
 
 use crate::addresses::Addresses;
 use crate::lease_client::LeaseClient;
+use crate::remnants::Remnants;
 use crate::slice::Slice;
+use crate::suspension::{POLL_INTERVAL, Suspension};
 use hotspare_address::InterfaceAddress;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Incarnation, Timestamp, Timetable};
@@ -26,6 +28,8 @@ use std::time::Duration;
 /// How long killed processes may take to exit if the lease had already expired when the gate woke up.
 const EXIT_TIMEOUT_AFTER_FREEZE: Duration = Duration::from_secs(5);
 
+const EXPIRED: &str = "the lease expired";
+
 /// The action that is due at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -33,6 +37,8 @@ pub enum Step {
     Wait(u64),
     /// Remove the addresses. They are restored if the lease is renewed before the kill.
     BeginStop,
+    /// Also freeze the slice. It is thawed if the lease is renewed.
+    Suspend,
     Kill,
     SelfFence,
 }
@@ -43,7 +49,9 @@ pub fn due(now: Timestamp, term: &LeaseTerm, incarnation: Incarnation) -> Step {
     let table = Timetable::new(term.lease);
     let past = |span| now.any_past(term.sent.plus(span));
     let over = !term.held || term.value.incarnation != incarnation;
-    if past(table.self_fence()) {
+    if !over && term.is_suspended(now) {
+        Step::Suspend
+    } else if past(table.self_fence()) {
         Step::SelfFence
     } else if over || past(table.kill()) {
         Step::Kill
@@ -64,7 +72,7 @@ pub fn deadline_after_freeze(lost: &LeaseTerm, began: Timestamp) -> Option<Times
         .then(|| began.plus(EXIT_TIMEOUT_AFTER_FREEZE))
 }
 
-/// Returns whether the node must reboot at `now`, because the kill that `began` earlier has not ended the group.
+/// Returns whether the node must reboot at `now` if something can still act after the kill that `began` earlier.
 fn must_reboot(
     now: Timestamp,
     lost: &LeaseTerm,
@@ -155,6 +163,7 @@ pub struct Guard {
     wake: WakeSources,
     gate_file: GateFile,
     addresses_removed: bool,
+    suspension: Option<Suspension>,
 }
 
 /// Logs an action of the gate to the journal.
@@ -186,6 +195,7 @@ impl Guard {
             wake,
             gate_file,
             addresses_removed: false,
+            suspension: None,
         }
     }
 
@@ -195,10 +205,10 @@ impl Guard {
         // After a long freeze, the signal of systemd's watchdog arrives together with the expiry.
         let is_lost = matches!(
             due(clock::now(), &self.read_page(), self.incarnation),
-            Step::Kill | Step::SelfFence
+            Step::Suspend | Step::Kill | Step::SelfFence
         );
         if is_lost && matches!(end, StopReason::Signalled { .. }) {
-            end = self.kill_group(group);
+            end = self.kill_group(group, EXPIRED);
         }
         self.gate_file.close();
         end
@@ -207,49 +217,91 @@ impl Guard {
     fn enforce(&mut self, group: &str) -> StopReason {
         loop {
             notify::ping_watchdog();
-            match due(clock::now(), &self.read_page(), self.incarnation) {
-                Step::Wait(until) => {
-                    if self.addresses_removed {
-                        self.addresses_removed = false; // vip-claim puts the addresses back and announces them
-                        log(
-                            group,
-                            &self.last,
-                            message_id::GATE_RESUMED,
-                            Priority::Notice,
-                            "the lease was renewed in time; restoring the addresses",
-                        );
+            let step = due(clock::now(), &self.read_page(), self.incarnation);
+            let until = match step {
+                Step::Wait(_) if self.addresses_removed => {
+                    if self.suspension.take().is_some() && !self.slice.thaw() {
+                        return self.kill_group(group, "cannot thaw the group");
                     }
-
-                    let now = clock::now().boot;
-                    let next_poll = self.wake.lease_client.maintain(LEASED.as_ref(), now);
-                    if let Some(end) = self.sleep(until.min(next_poll)) {
-                        return end;
-                    }
+                    self.addresses_removed = false; // vip-claim puts the addresses back and announces them
+                    let text = "the lease was renewed in time; restoring the addresses";
+                    log(
+                        group,
+                        &self.last,
+                        message_id::GATE_RESUMED,
+                        Priority::Notice,
+                        text,
+                    );
+                    continue;
                 }
-                Step::BeginStop => {
-                    self.addresses.remove();
-                    if !self.addresses_removed {
-                        self.addresses_removed = true;
-                        log(
-                            group,
-                            &self.last,
-                            message_id::GATE_BEGIN_STOP,
-                            Priority::Warning,
-                            "the lease was not renewed within two thirds of its duration; \
-                             removed the addresses",
-                        );
+                Step::Wait(until) => until,
+                Step::BeginStop | Step::Suspend => {
+                    if let Err(why) = self.hold_back(group, step) {
+                        return self.kill_group(group, why);
                     }
-
-                    let step = Timetable::new(self.last.lease).step() / 10;
-                    if let Some(end) =
-                        self.sleep(clock::now().boot + hotspare_core::time::nanos(step))
-                    {
-                        return end;
-                    }
+                    let tenth = Timetable::new(self.last.lease).step() / 10;
+                    let pause = if step == Step::Suspend {
+                        POLL_INTERVAL
+                    } else {
+                        tenth
+                    };
+                    clock::now().plus(pause).boot
                 }
-                Step::Kill | Step::SelfFence => return self.kill_group(group),
+                Step::Kill | Step::SelfFence => return self.kill_group(group, EXPIRED),
+            };
+
+            let next_poll = self
+                .wake
+                .lease_client
+                .maintain(LEASED.as_ref(), clock::now().boot);
+            if let Some(end) = self.sleep(until.min(next_poll)) {
+                return end;
             }
         }
+    }
+
+    /// Takes the reversible steps, again at each call. Fails with the reason if the group must be killed instead.
+    fn hold_back(&mut self, group: &str, step: Step) -> Result<(), &'static str> {
+        let are_gone = self.addresses.remove();
+        let freezes = step == Step::Suspend || self.suspension.is_some();
+        if freezes && !(are_gone && self.slice.freeze()) {
+            return Err("the lease expired and the group cannot be suspended");
+        }
+
+        if !std::mem::replace(&mut self.addresses_removed, true) {
+            let text = "the lease was not renewed within two thirds of its duration; removed the addresses";
+            log(
+                group,
+                &self.last,
+                message_id::GATE_BEGIN_STOP,
+                Priority::Warning,
+                text,
+            );
+        }
+        if !freezes {
+            return Ok(());
+        }
+
+        let now = clock::now();
+        let is_new = self.suspension.is_none();
+        let suspension = self
+            .suspension
+            .get_or_insert_with(|| Suspension::begin(&self.slice, now));
+        if let Some(why) = suspension.obstacle(group, self.wake.lease_client.is_attached(), now) {
+            return Err(why);
+        }
+        if is_new {
+            let text = "suspended the group until its lease is renewed";
+            log(
+                group,
+                &self.last,
+                message_id::GATE_SUSPENDED,
+                Priority::Warning,
+                text,
+            );
+        }
+        suspension.unblock_systemd(&self.slice);
+        Ok(())
     }
 
     /// Reads the lease page. If the writer died during an update, the previous deadline applies.
@@ -260,8 +312,8 @@ impl Guard {
         self.last
     }
 
-    /// Kills the group's processes until none remain, and reboots if that takes too long.
-    fn kill_group(&mut self, group: &str) -> StopReason {
+    /// Kills the group's processes until none remain, and reboots if they can still act at the deadline.
+    fn kill_group(&mut self, group: &str, why: &str) -> StopReason {
         // The lease is now lost, and later updates of the page are ignored.
         let lost = self.last;
         let began = clock::now();
@@ -272,16 +324,20 @@ impl Guard {
             &lost,
             message_id::GATE_KILL,
             Priority::Error,
-            "the lease expired; killing all processes of the group",
+            &format!("{why}; killing all processes of the group"),
         );
 
+        let mut remnants = Remnants::new(began);
         loop {
-            self.slice.kill();
+            let is_killed = self.slice.kill();
             let gone = self.addresses.remove();
             if !self.slice.populated() && gone {
                 return StopReason::Expired;
             }
-            if must_reboot(clock::now(), &lost, began, gone) {
+            let now = clock::now();
+            if must_reboot(now, &lost, began, gone)
+                && (!is_killed || !gone || remnants.need_reset(&self.slice, now))
+            {
                 log(
                     group,
                     &lost,
@@ -292,7 +348,7 @@ impl Guard {
                 reboot();
             }
             notify::ping_watchdog();
-            std::thread::sleep(Duration::from_millis(1));
+            std::thread::sleep(remnants.pause());
         }
     }
 
@@ -345,6 +401,7 @@ mod tests {
             sent: at(1000),
             lease: Duration::from_millis(1200),
             held: true,
+            may_suspend: false,
         }
     }
 
@@ -377,6 +434,38 @@ mod tests {
         assert_eq!(
             (reboot_at(3000, true), reboot_at(3000, false)),
             (8000, 3050)
+        );
+    }
+
+    #[test]
+    fn suspends_only_its_own_held_term_and_for_a_limited_time() {
+        let term = LeaseTerm {
+            may_suspend: true,
+            ..term()
+        };
+        let steps = [899, 900, 300_899, 300_900].map(|ms| due(at(1000 + ms), &term, INCARNATION));
+        assert_eq!(
+            steps,
+            [
+                Step::BeginStop,
+                Step::Suspend,
+                Step::Suspend,
+                Step::SelfFence
+            ]
+        );
+
+        let other = Incarnation { boot: 1, nonce: 2 };
+        assert_eq!(due(at(1900), &term, other), Step::Kill);
+        assert_eq!(
+            due(
+                at(1900),
+                &LeaseTerm {
+                    held: false,
+                    ..term
+                },
+                INCARNATION
+            ),
+            Step::Kill
         );
     }
 

@@ -33,6 +33,10 @@ impl LeaseClient {
         }
     }
 
+    pub fn is_attached(&self) -> bool {
+        self.is_attached
+    }
+
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.stream.as_ref().map(AsFd::as_fd)
     }

@@ -13,12 +13,14 @@ mod guard;
 mod lease_client;
 mod premount;
 mod prove;
+mod remnants;
 mod replica;
 mod restart;
 mod retry;
 mod seal;
 mod slice;
 mod strays;
+mod suspension;
 mod systemd;
 mod timers;
 mod warmup;
@@ -137,6 +139,7 @@ fn guard(args: &Args) -> Result<Exit> {
     let _ = fs::create_dir_all(paths::GATES);
     let _ = fs::remove_file(gate_files::open_file(group));
     let _ = fs::remove_file(gate_files::file(group, "proof"));
+    let _ = fs::remove_dir(gate_files::suspendable_marker(group));
 
     let signals = signals()?;
     let timer = Timer::new().context(Exit::OsErr, "cannot create a CLOCK_BOOTTIME timer")?;
@@ -148,6 +151,7 @@ fn guard(args: &Args) -> Result<Exit> {
     if slice.populated() {
         slice.kill();
     }
+    slice.thaw();
     let left = addresses.sweep()?;
     ensure!(
         left.is_empty(),

@@ -5,6 +5,7 @@
 
 use crate::addresses::Addresses;
 use crate::args::Args;
+use crate::remnants::Remnants;
 use crate::slice::Slice;
 use crate::{replica, seal};
 use hotspare_core::Timetable;
@@ -231,8 +232,8 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit> {
     unclaim(group)
 }
 
-/// Closes the gate and waits until no process or address remains. Reboots if that outlasts the lease on the `page`.
-/// Returns whether it had to kill processes.
+/// Closes the gate and waits until no process or address remains. Reboots if one of them can still act when the lease
+/// on the `page` ends. Returns whether it had to kill processes.
 fn force_stop(
     group: &str,
     slice: &mut Slice,
@@ -249,11 +250,13 @@ fn force_stop(
         page.and_then(|term| crate::guard::deadline_after_freeze(&term, clock::now()));
 
     let mut killed = false;
+    let mut remnants = Remnants::new(clock::now());
     close(group);
     loop {
+        let mut is_halted = true;
         if slice.populated() {
             killed = true;
-            slice.kill();
+            is_halted = slice.kill();
         }
         let left = addresses.sweep()?;
         if !slice.populated() && left.is_empty() {
@@ -264,7 +267,9 @@ fn force_stop(
         let kill_deadline = after_freeze
             .filter(|_| left.is_empty())
             .unwrap_or(kill_deadline);
-        if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
+        let is_due =
+            now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline));
+        if is_due && (!is_halted || !left.is_empty() || remnants.need_reset(slice, now)) {
             let message = format!(
                 "{group}: the lease expired and the group cannot be stopped; rebooting now"
             );
@@ -277,8 +282,9 @@ fn force_stop(
             );
             reboot();
         }
-        std::thread::sleep(Duration::from_millis(1));
+        std::thread::sleep(remnants.pause());
     }
+    slice.thaw();
     Ok(killed)
 }
 

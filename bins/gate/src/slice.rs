@@ -1,6 +1,7 @@
-//! Checks for and kills the processes of a group through its cgroups.
+//! Checks for, freezes and kills the processes of a group through its cgroups.
 
 use hotspare_daemon::cgroup;
+use hotspare_os::files;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, openat};
 use nix::sys::stat::Mode;
@@ -23,6 +24,12 @@ fn open_at(directory: impl AsFd, path: impl AsRef<Path>, flags: OFlag) -> nix::R
         Mode::empty(),
     )
     .map(File::from)
+}
+
+/// Writes a control file of a cgroup without allocating.
+fn write_control(directory: &Path, name: &str, value: &[u8]) -> nix::Result<()> {
+    let directory = open_at(AT_FDCWD, directory, OFlag::O_DIRECTORY)?;
+    nix::unistd::write(open_at(directory, name, OFlag::O_WRONLY)?, value).map(drop)
 }
 
 /// A file that lists the group's cgroups outside its slice, one per line (see `strays`). It is on tmpfs and usually absent,
@@ -56,13 +63,14 @@ impl ExternalCgroups {
         )
     }
 
-    fn kill(&self) {
-        self.any(|directory| {
-            let directory = open_at(AT_FDCWD, directory, OFlag::O_DIRECTORY);
-            let kill =
-                directory.and_then(|directory| open_at(directory, "cgroup.kill", OFlag::O_WRONLY));
-            kill.is_ok_and(|mut kill| kill.write_all(b"1").is_ok())
-        });
+    /// Returns whether every cgroup is killed or gone.
+    fn kill(&self) -> bool {
+        !self.any(|directory| {
+            !matches!(
+                write_control(directory, "cgroup.kill", b"1"),
+                Ok(()) | Err(Errno::ENOENT)
+            )
+        })
     }
 }
 
@@ -146,18 +154,56 @@ impl Slice {
             .filter(|populated| *populated || self.path.exists())
     }
 
-    /// Sends SIGKILL to every process of the group.
-    pub fn kill(&mut self) {
-        let killed = |files: &mut Option<ControlFiles>| {
+    /// Sends SIGKILL to every process of the group, and returns whether that succeeded. It also thaws the slice, or
+    /// stop commands and the next term would start frozen.
+    pub fn kill(&mut self) -> bool {
+        let kill = |files: &mut Option<ControlFiles>| {
             files
                 .as_mut()
                 .is_some_and(|files| files.kill.write_all(b"1").is_ok())
         };
-        if !killed(&mut self.files) {
+        let mut is_killed = kill(&mut self.files);
+        if !is_killed {
             self.open();
-            let _ = killed(&mut self.files);
+            is_killed = kill(&mut self.files) || !self.path.exists();
         }
-        self.external.iter().for_each(ExternalCgroups::kill);
+        if is_killed {
+            self.thaw();
+        }
+
+        for cgroups in &self.external {
+            is_killed &= cgroups.kill();
+        }
+        is_killed
+    }
+
+    /// Keeps the slice's processes from running user code, and returns whether that succeeded. A thread that waits for
+    /// I/O freezes when its system call returns, so the slice may never be reported as frozen.
+    pub fn freeze(&self) -> bool {
+        write_control(&self.path, "cgroup.freeze", b"1").is_ok()
+    }
+
+    pub fn thaw(&self) -> bool {
+        write_control(&self.path, "cgroup.freeze", b"0").is_ok()
+    }
+
+    /// Lists the threads in all of the group's cgroups, or returns `None` if one is unreadable. This allocates.
+    pub fn threads(&self) -> Option<Vec<i32>> {
+        let mut directories = vec![self.path.clone()];
+        for ExternalCgroups(list) in &self.external {
+            directories.extend(files::read_or_empty(list).lines().map(PathBuf::from));
+        }
+
+        let mut threads = Vec::new();
+        while let Some(directory) = directories.pop() {
+            match std::fs::read_to_string(directory.join("cgroup.threads")) {
+                Ok(text) => threads.extend(text.lines().flat_map(str::parse::<i32>)),
+                Err(_) if cgroup::populated(&directory) => return None,
+                Err(_) => {}
+            }
+            directories.extend(files::list(directory).filter(|path| path.is_dir()));
+        }
+        Some(threads)
     }
 }
 

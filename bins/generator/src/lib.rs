@@ -16,7 +16,7 @@ use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
 use hotspare_units::group::{ConfigSource, render_blocked, render_group, render_support};
 use hotspare_units::unit_files::UnitFiles;
-use hotspare_units::{Files, former, membership, node};
+use hotspare_units::{Files, former, membership, node, suspension};
 use source::ConfigLoader;
 use std::fs;
 use std::path::Path;
@@ -84,7 +84,14 @@ fn generate(args: &Args) -> Result<Exit> {
         former::foreign_groups(config, me)
     });
     let covered = membership::covered(&unit_files, &groups, &foreign);
-    for (Assignment { group, .. }, covered) in held.iter().chain(&others).zip(&covered) {
+    for (Assignment { group, config, .. }, covered) in held.iter().chain(&others).zip(&covered) {
+        if config.suspends(group) {
+            files.extend(suspension::render(
+                group,
+                &members[&group.name],
+                &unit_files,
+            ));
+        }
         files.extend(render_support(
             group,
             covered,

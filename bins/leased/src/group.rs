@@ -25,6 +25,7 @@ mod start;
 mod status;
 mod strays;
 mod supervision;
+mod suspension;
 mod triggers;
 
 pub use resources::RunningGroup;
@@ -79,6 +80,8 @@ pub struct GroupDriver {
     requests: requests::PendingRequests,
     triggers: triggers::Triggers,
     markers: gate_files::Markers,
+    /// What the state machine was last told about freezing the group.
+    is_suspendable: Option<bool>,
     pub coverage: resources::Coverage,
 
     // Whether this node can be primary.
@@ -127,6 +130,7 @@ impl GroupDriver {
             clock::seed(),
         )
         .with_pause(crate::pause::load(&group.name))
+        .with_suspension(config.suspends(group))
         .with_manual_failover(config.is_manual_pair())
         .with_pin(pin_record, config.unfinished_voter_change().is_some());
 
@@ -160,6 +164,7 @@ impl GroupDriver {
             requests: Default::default(),
             triggers,
             markers: Default::default(),
+            is_suspendable: None,
             fingerprint: 0,
             coverage: resources::Coverage::new(group, running),
             readiness: Default::default(),
@@ -200,6 +205,7 @@ impl GroupDriver {
         let state = &mut DefaultHasher::new();
         (status.phase as u8, status.epoch, status.role_up).hash(state);
         (status.standby, status.expects, status.paused).hash(state);
+        self.lease.is_suspended().hash(state);
         status.live.map(|it| it.holder).hash(state);
         status.data.map(|it| (it.counts, it.fit)).hash(state);
         status.voters.iter().for_each(|it| it.answering.hash(state));
@@ -255,6 +261,7 @@ impl GroupDriver {
             inputs.insert(0, self.readiness.input());
         }
         inputs.extend(self.pin_file.poll(now));
+        inputs.extend(self.poll_suspendable(config, now));
 
         let mut actions = Vec::new();
         for input in self

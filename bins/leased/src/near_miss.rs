@@ -21,11 +21,17 @@ struct Renewal {
     /// The time from sending the previous granted renewal until this one was granted.
     gap: Duration,
     timetable: Timetable,
+    may_suspend: bool,
 }
 
 impl Renewal {
     fn margin(self) -> Duration {
-        self.timetable.kill().saturating_sub(self.gap)
+        let limit = if self.may_suspend {
+            self.timetable.lease
+        } else {
+            self.timetable.kill()
+        };
+        limit.saturating_sub(self.gap)
     }
 
     /// Returns the outage budget in seconds that survives an interruption as long as the gap, whenever it starts. A
@@ -76,6 +82,7 @@ impl LeaseMargins {
         let renewal = Renewal {
             gap: now.longest_since(previous.sent),
             timetable: Timetable::new(previous.lease),
+            may_suspend: previous.may_suspend,
         };
         if !term.held {
             if previous.held {
@@ -89,6 +96,9 @@ impl LeaseMargins {
         let resumed = std::mem::take(&mut self.expired)
             && term.value.epoch == previous.value.epoch.next()
             && renewal.gap <= previous.lease * INTERRUPTION_LEASES_MAX;
+        if renewed && renewal.may_suspend && renewal.margin().is_zero() {
+            return None; // no node could take over, so a longer budget would have changed nothing
+        }
         // A gap under the previous outage budget says nothing about the new one.
         if !(renewed || resumed) || term.lease != previous.lease {
             return None;
@@ -169,6 +179,7 @@ mod tests {
                 sent,
                 lease: LEASE,
                 held,
+                may_suspend: false,
             };
             margins.record(at(ms), previous.replace(term), term);
         }
@@ -219,6 +230,7 @@ mod tests {
     fn the_recommended_budget_is_valid_and_survives_the_interruption() {
         for gap in [300, 1100, 1363, 7000, 25_000].map(Duration::from_millis) {
             let seconds = Renewal {
+                may_suspend: false,
                 gap,
                 timetable: Timetable::new(LEASE),
             }

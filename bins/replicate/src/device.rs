@@ -34,8 +34,8 @@ use hotspare_daemon::say;
 use hotspare_daemon::{block, clock, journal, notify};
 use hotspare_ipc::page::{LeaseState, LeaseWatch};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
-use hotspare_os::paths;
 use hotspare_os::prelude::*;
+use hotspare_os::{paths, systemctl};
 use hotspare_volume::SectorSizes;
 use kernel::Transport;
 use relay::{Relay, RelayCommand};
@@ -51,6 +51,10 @@ use std::time::{Duration, Instant};
 /// How long the engine may be unresponsive, and then how long it may take to come back. systemd restarts it after 100
 /// ms, and its watchdog kills it if it hangs.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long I/O waits for an engine that systemd is restarting on request.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+/// The engine's silence is measured in this many waits, so that a freeze of the machine counts as only one.
+const ENGINE_WAITS: u32 = 5;
 /// How long the relay may take to fail all pending requests.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an orderly NBD disconnect may take before the socket is shut down.
@@ -250,6 +254,9 @@ impl DeviceServer {
         let mut gone_since: Option<Instant> = None;
         let mut ready = false;
         loop {
+            // This is decided first, because a slow systemd may answer only when the restart is complete.
+            let is_last_attempt = gone_since.is_some_and(|since| !self.may_wait(since.elapsed()));
+            let retried_at = gone_since.map(|_| Instant::now());
             let answered = self.run_promotion(&mut gone_since, |update| {
                 match update {
                     EngineUpdate::Serving(epoch) => {
@@ -269,12 +276,26 @@ impl DeviceServer {
             }
             let Err(failure) = answered else { continue };
             let over = is_set(&self.revoked) || failure.exit != Exit::Unavailable;
-            let away = gone_since.get_or_insert_with(Instant::now).elapsed();
-            if over || !ready || away > ENGINE_TIMEOUT {
+            let hangs = retried_at.is_some_and(|at| at.elapsed() >= ENGINE_TIMEOUT);
+            if over || !ready || (gone_since.is_some() && (is_last_attempt || hangs)) {
                 return Err(failure);
             }
-            std::thread::sleep(RETRY_DELAY);
+            let is_late = gone_since.get_or_insert_with(Instant::now).elapsed() > ENGINE_TIMEOUT;
+            std::thread::sleep(RETRY_DELAY * if is_late { 25 } else { 1 });
         }
+    }
+
+    /// Returns whether an engine that has been `away` this long can still be expected. One that has failed or was
+    /// stopped is not, so that the group fails over.
+    fn may_wait(&self, away: Duration) -> bool {
+        let is_restarting = || {
+            let unit = format!("hotspare-replicate@{}.service", self.volume);
+            systemctl::show("Job,Result", &[unit]).is_ok_and(|shown| {
+                systemctl::value(&shown, "Result") == "success"
+                    && !matches!(systemctl::value(&shown, "Job"), "" | "0")
+            })
+        };
+        away <= ENGINE_TIMEOUT || (away <= RESTART_TIMEOUT && is_restarting())
     }
 
     /// Runs one control connection and passes the engine's updates to `then`, until the engine exits or demotes.
@@ -297,6 +318,11 @@ impl DeviceServer {
         }
 
         loop {
+            for _ in 1..ENGINE_WAITS {
+                if client.await_data() {
+                    break;
+                }
+            }
             match receive(&self.volume, &mut client)? {
                 EngineReply::Serving { epoch } => {
                     *gone_since = None;
@@ -594,7 +620,7 @@ impl DeviceServer {
 fn set_engine_timeout(client: &Client) -> Result {
     client
         .socket()
-        .set_read_timeout(Some(ENGINE_TIMEOUT))
+        .set_read_timeout(Some(ENGINE_TIMEOUT / ENGINE_WAITS))
         .context(Exit::OsErr, "cannot configure the control socket")
 }
 

@@ -319,7 +319,7 @@ impl Claim {
                     context,
                     message_id::ADDRESS_READDED,
                     Priority::Notice,
-                    "restored after another program removed it",
+                    "restored after the gate or another program removed it",
                 );
                 self.restored_at = now.boot;
             }

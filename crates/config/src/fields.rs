@@ -414,6 +414,7 @@ pub fn example(node: &str) -> &'static str {
         "moves-per-hour" => "moves-per-hour 10",
         "lost" | "back" | "votes" => "lost \"beta\" \"witness\"",
         "failback" => "failback \"manual\"",
+        "on-quorum-loss" => "on-quorum-loss \"suspend\"",
         "on-hang" => "on-hang \"failover\"",
         "footprint" => "footprint \"enforce\"",
         "health" => "health \"move\"",

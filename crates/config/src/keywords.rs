@@ -57,6 +57,7 @@ pub const ALL: &[&str] = &[
     "moves-per-hour",
     "node",
     "on-hang",
+    "on-quorum-loss",
     "option",
     "options",
     "outage-budget",

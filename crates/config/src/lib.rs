@@ -36,6 +36,7 @@ mod routing;
 mod rules;
 mod schema;
 mod stack;
+mod suspension;
 mod syntax;
 mod volumes;
 mod voters;
@@ -75,8 +76,6 @@ pub const PATH: &str = "/etc/hotspare/cluster.kdl";
 /// The default heartbeat UDP port. The arbiter uses the next port, and the lease client the one after that.
 pub const PORT_DEFAULT: u16 = 7400;
 
-/// The gate's watchdog timeout. When it expires, the gate is killed and another process verifies that the role stopped.
-pub const GATE_WATCHDOG: Duration = Duration::from_secs(10);
 /// The watchdog timeout of the arbiter and the lease client, as set in units/system.
 pub const DAEMON_WATCHDOG: Duration = Duration::from_secs(5);
 
@@ -208,6 +207,8 @@ pub struct Group {
     pub addresses: Vec<Address>,
     /// Whether the addresses are added before the units start, instead of afterwards.
     pub addresses_first: bool,
+    /// Whether `on-quorum-loss` is "suspend", if it is given. See [`Config::suspends`].
+    pub wants_suspension: Option<bool>,
     /// Whether the footprint monitor runs, and its serious findings degrade the group.
     pub enforces_footprint: bool,
     /// The host name that the group's services see on every node.
@@ -591,6 +592,21 @@ impl Config {
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<(&Group, &Volume)> {
         self.volumes().find(|(_, volume)| volume.name == name)
+    }
+
+    /// Returns a digest of everything that the replication engine of the volume `name` reads from the configuration.
+    #[must_use]
+    pub fn engine_settings(&self, name: &str) -> Option<String> {
+        let (group, volume) = self.volume(name)?;
+        let peers = self
+            .nodes
+            .iter()
+            .filter(|it| group.candidates.contains(&it.name));
+        let peers: Vec<_> = peers.map(|it| (&it.name, it.key, &it.links)).collect();
+        let cluster = (&self.cluster, &self.forced, &self.heartbeat);
+        let settings = (cluster, &group.name, group.removed_data, volume, peers);
+        let text = format!("{} {settings:?}", env!("CARGO_PKG_VERSION"));
+        Some(format!("{:016x}", digest(text.as_bytes())))
     }
 
     /// All volumes, each with its group.

@@ -552,6 +552,14 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
             .as_ref()
             .map_or(HOLD_DOWN, |down| down.value),
         addresses: crate::addresses::floating_addresses(group, problems),
+        wants_suspension: (group.on_quorum_loss.as_ref()).map(|choice| {
+            parse_choice(
+                "on-quorum-loss",
+                Some(choice),
+                ["kill", "suspend"],
+                problems,
+            )
+        }),
         enforces_footprint: parse_choice(
             "footprint",
             group.footprint.as_ref(),

@@ -14,6 +14,7 @@ fn read(name: &str) -> Config {
     for group in &mut config.groups {
         // An explicit `warn` only silences the advice of `doctor`.
         group.fails_over_on_hang.get_or_insert(false);
+        group.wants_suspension.get_or_insert(false);
     }
     config
 }

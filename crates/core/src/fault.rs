@@ -43,6 +43,10 @@ pub enum Fault {
     CounterNotRaised,
     /// H1: every bid has a fresh incarnation.
     IncarnationReused,
+    /// H15: a quorum override ends a suspension.
+    SuspensionSurvivesOverride,
+    /// H15: a holder whose own voter suffices is never suspended.
+    SoloHolderSuspends,
     /// V8: a voter that lost its register waits before it joins again.
     JoinWithoutWaiting,
     /// V8: it first queries enough peer voters.

@@ -31,6 +31,7 @@ mod readoption;
 mod reclaim;
 mod request;
 mod status;
+mod suspension;
 mod uplink;
 mod view;
 
@@ -42,6 +43,7 @@ pub use pin::{PinRecord, PinStatus};
 pub use readoption::{GuardAbsence, GuardEvidence};
 pub use request::{Request, RequestOutcome};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
+pub use suspension::SUSPENSION_MAX;
 
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::eligibility::EligibilityImpact;
@@ -129,6 +131,8 @@ pub struct LeaseTerm {
     pub lease: Duration,
     /// False once this node has stopped acting in this term.
     pub held: bool,
+    /// Without a renewal, the group is frozen instead of killed (H15).
+    pub may_suspend: bool,
 }
 
 /// The state of this node's lease, with the data of that state.
@@ -151,6 +155,7 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub struct Lease {
     flush: flush::FlushState,
+    suspension: suspension::Policy,
     config: LeaseConfig,
     rng: Rng,
     now: Timestamp,
@@ -262,6 +267,7 @@ impl Lease {
             moves: VecDeque::new(),
             backoff: None,
             flush: flush::FlushState::default(),
+            suspension: suspension::Policy::default(),
             failures: 0,
             is_served: true,
             pending: None,
@@ -305,15 +311,14 @@ impl Lease {
     /// Resumes the lease term that a previous daemon instance published in this boot. `emptied` means that its gate has
     /// left a stop proof.
     #[must_use]
-    pub fn readopt(mut self, lease_term: LeaseTerm, emptied: bool) -> Lease {
+    pub fn readopt(mut self, mut lease_term: LeaseTerm, emptied: bool) -> Lease {
         assert_eq!(
             lease_term.value.incarnation.boot, self.boot,
             "a lease belongs to one boot"
         );
         self.seen_holder = true;
-        let timetable = Timetable::new(lease_term.lease);
-        let late = self.now.any_past(lease_term.sent.plus(timetable.kill()))
-            && !is_disabled(Fault::ReadoptTooLate);
+        self.readopt_permission(&mut lease_term);
+        let late = self.now.any_past(lease_term.kill_at()) && !is_disabled(Fault::ReadoptTooLate);
         let in_time = !late;
         let emptied = emptied && !is_disabled(Fault::ReadoptAfterTeardown);
         if emptied || !in_time {
@@ -364,6 +369,7 @@ impl Lease {
             Input::Abandoned if is_disabled(Fault::AbandonedIsRenewed) => {}
             Input::Abandoned => self.lose(StopReason::GateDied),
             Input::FlushRequired(required) => self.flush.required = required,
+            Input::Suspendable(is_possible) => self.suspension.is_possible = is_possible,
             Input::Flushed(success) => self.on_flushed(success),
             Input::GiveUp => self.on_give_up(),
             Input::Request(request) => self.on_request(request),
@@ -394,6 +400,8 @@ impl Lease {
         self.step_takeover();
         self.note_drop();
         self.step_pin();
+        self.update_permission();
+        self.watch_quorum();
         self.consider_fence();
         match &self.phase {
             Phase::Watching => self.consider_bid(),

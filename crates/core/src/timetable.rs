@@ -25,6 +25,9 @@ pub struct Timetable {
 }
 
 impl Timetable {
+    /// The number of attempts to renew a lease before its kill deadline.
+    pub const ATTEMPTS: u32 = 8;
+
     /// The timetable for a lease of `lease`.
     #[must_use]
     pub fn new(lease: Duration) -> Timetable {
@@ -63,7 +66,7 @@ impl Timetable {
     pub fn attempt(self, n: u32) -> Option<Duration> {
         match n {
             0..=4 => Some(self.twelfths(4 + n)),
-            5..=7 => Some(self.begin_stop() + self.step() * (n - 4) / 4),
+            5..Self::ATTEMPTS => Some(self.begin_stop() + self.step() * (n - 4) / 4),
             _ => None,
         }
     }

@@ -3,7 +3,7 @@
 //! Generate new IDs with `systemd-id128 new`. Never change or reuse one.
 
 /// Ids and their names, for the test that compares them with the catalog.
-pub const ALL: [(&str, &str); 71] = [
+pub const ALL: [(&str, &str); 72] = [
     ("BID_STARTED", BID_STARTED),
     ("BID_LOST", BID_LOST),
     ("HOLDER_NOT_RENEWING", HOLDER_NOT_RENEWING),
@@ -34,6 +34,7 @@ pub const ALL: [(&str, &str); 71] = [
     ("GATE_OPEN", GATE_OPEN),
     ("GATE_REFUSED", GATE_REFUSED),
     ("GATE_BEGIN_STOP", GATE_BEGIN_STOP),
+    ("GATE_SUSPENDED", GATE_SUSPENDED),
     ("GATE_RESUMED", GATE_RESUMED),
     ("GATE_KILL", GATE_KILL),
     ("GATE_SELF_FENCE", GATE_SELF_FENCE),
@@ -107,6 +108,7 @@ pub const LEASE_FENCED: &str = "e8e6eedf4eb0422f96388f6434dafd93";
 pub const GATE_OPEN: &str = "65c10c7d5c215d739cbe95317a377d73";
 pub const GATE_REFUSED: &str = "93d60531007ffe07eea2c71c9941896a";
 pub const GATE_BEGIN_STOP: &str = "c85e887e82f9459d820c4a475cf79f49";
+pub const GATE_SUSPENDED: &str = "10d2bf103e8f49e4a387179d95429907";
 pub const GATE_RESUMED: &str = "b80ac1de929a41270f2ee7697f851687";
 pub const GATE_KILL: &str = "888e259efb18a580161484c113c60d5a";
 pub const GATE_SELF_FENCE: &str = "66b1e3e5cd2e307d70f2475404977c43";

@@ -41,8 +41,10 @@ pub fn extend_timeout(span: std::time::Duration) {
     ))]);
 }
 
-/// Has systemd kill the service if it does not call [`ping_watchdog`] for this long.
+/// Has systemd kill the service if it does not call [`ping_watchdog`] for this long, or for the unit's
+/// `WatchdogSec=` if that is longer.
 pub fn arm_watchdog(timeout: std::time::Duration) {
+    let timeout = timeout.max(sd_notify::watchdog_enabled().unwrap_or_default());
     let _ = sd_notify::notify(&[NotifyState::Custom(&format!(
         "WATCHDOG_USEC={}",
         timeout.as_micros()

@@ -123,6 +123,11 @@ impl Client {
         Ok(self.reader.get_mut().write_all(&line)?)
     }
 
+    /// Waits up to the read timeout, and returns whether data or the end of the connection has arrived.
+    pub fn await_data(&mut self) -> bool {
+        self.reader.fill_buf().is_ok()
+    }
+
     /// Reads the next raw line.
     pub fn line(&mut self) -> Result<String, ControlError> {
         let mut line = String::new();

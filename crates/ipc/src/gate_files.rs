@@ -25,3 +25,16 @@ pub fn open_file(group: &str) -> PathBuf {
 pub fn external_cgroups(group: &str) -> PathBuf {
     file(group, "outside")
 }
+
+/// Returns the directory that systemd keeps from the moment a suspendable group is up until it begins to stop.
+pub fn suspendable_marker(group: &str) -> PathBuf {
+    file(group, "suspendable")
+}
+
+/// Returns whether freezing the slice would halt the whole group, and delay no stop.
+pub fn is_suspendable(group: &str) -> bool {
+    let has_external = external_cgroups(group)
+        .metadata()
+        .is_ok_and(|list| list.len() > 0);
+    suspendable_marker(group).exists() && !has_external
+}

@@ -146,6 +146,12 @@ impl PageWriter {
             lease_term.sent.boot,
             lease_term.sent.raw,
             hotspare_core::time::nanos(lease_term.lease),
+            // The permission names its grant, because an earlier release would leave this word unchanged.
+            if lease_term.may_suspend {
+                lease_term.sent.boot
+            } else {
+                0
+            },
         ];
         let sequence = self.0.word(1);
         sequence.fetch_add(1, Ordering::AcqRel);
@@ -196,13 +202,23 @@ fn read_words(map: &Map) -> Option<LeaseTerm> {
         if before == 0 {
             return None;
         }
-        let mut words = [0; 8];
+        let mut words = [0; 9];
         for (index, word) in words.iter_mut().enumerate() {
             *word = map.word(2 + index).load(Ordering::Relaxed);
         }
         fence(Ordering::Acquire);
         if before.is_multiple_of(2) && map.word(1).load(Ordering::Acquire) == before {
-            let [held, epoch, holder, boot, nonce, sent_boot, sent_raw, lease] = words;
+            let [
+                held,
+                epoch,
+                holder,
+                boot,
+                nonce,
+                sent_boot,
+                sent_raw,
+                lease,
+                suspendable,
+            ] = words;
             let value =
                 LeaseRecord::lease_term(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
             let sent = Timestamp {
@@ -214,6 +230,7 @@ fn read_words(map: &Map) -> Option<LeaseTerm> {
                 sent,
                 lease: Duration::from_nanos(lease),
                 held: held == 1,
+                may_suspend: suspendable != 0 && suspendable == sent_boot,
             });
         }
         std::hint::spin_loop();
@@ -232,6 +249,7 @@ mod tests {
             sent: Timestamp { boot: n, raw: n },
             lease: Duration::from_secs(2),
             held: true,
+            may_suspend: false,
         }
     }
 
@@ -278,6 +296,19 @@ mod tests {
         assert_eq!(known, None);
         writer.publish(&lease_term(2));
         assert_eq!(reader.read(), Some(lease_term(2)));
+    }
+
+    #[test]
+    fn a_renewal_by_an_earlier_release_withdraws_the_permission_to_suspend() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut writer, _) = PageWriter::open(&directory.path().join("page")).unwrap();
+        writer.publish(&LeaseTerm {
+            may_suspend: true,
+            ..lease_term(1)
+        });
+        assert!(read_words(&writer.0).unwrap().may_suspend);
+        writer.0.word(7).store(2, Ordering::Release);
+        assert!(!read_words(&writer.0).unwrap().may_suspend);
     }
 
     #[test]

@@ -16,6 +16,7 @@ fn layout_is_sixteen_native_endian_words() {
         sent: Timestamp { boot: 5, raw: 6 },
         lease: Duration::from_nanos(7),
         held: true,
+        may_suspend: false,
     };
     writer.publish(&lease_term);
     let magic = 0x686f_7473_7061_7201; // "hotspar" and version 1

@@ -9,7 +9,7 @@ use hotspare_config::{Address, Route};
 use hotspare_os::paths::SERVED;
 
 /// The maximum number of `vip-claim` processes per group. Each adds about 10 ms to a failover.
-const CLAIMERS_MAX: usize = 8;
+pub const CLAIMERS_MAX: usize = 8;
 
 /// Adds these units to `files`, and returns their names in start order.
 pub fn render(group: &UnitNames, members: &Members, files: &mut Files) -> Vec<String> {
@@ -148,7 +148,7 @@ fn address_unit(group: &UnitNames, first: usize) -> UnitFile {
         .restart("always", "20ms")
         .set("FileDescriptorStoreMax", others.len() + 2)
         .back_off(2)
-        .set("WatchdogSec", 10)
+        .set("WatchdogSec", group.watchdog(false).as_secs())
         .stop_timeout(5)
         .no_oom_kill()
         .confine("CAP_NET_ADMIN CAP_NET_RAW")

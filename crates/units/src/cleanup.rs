@@ -9,15 +9,16 @@ use crate::names::UnitNames;
 use crate::text::word;
 use crate::unit_files::{UnitFiles, boolean};
 
+/// Returns whether `unit` can have effects that only its stop commands undo.
+pub fn has_cleanup(unit_files: &UnitFiles, unit: &str) -> bool {
+    let has_commands = ["ExecStop", "ExecStopPost"]
+        .iter()
+        .any(|key| !unit_files.values(unit, key).is_empty());
+    has_commands && boolean(&unit_files.values(unit, "RemainAfterExit")) == Some(true)
+}
+
 /// Renders the waiting units of `group`.
 pub fn render(group: &UnitNames, members: &Members, unit_files: &UnitFiles) -> Files {
-    let has_cleanup = |unit: &&String| {
-        let has_commands = ["ExecStop", "ExecStopPost"]
-            .iter()
-            .any(|key| !unit_files.values(unit, key).is_empty());
-        has_commands && boolean(&unit_files.values(unit, "RemainAfterExit")) == Some(true)
-    };
-
     let summary = "Lets stop commands finish after a lost lease";
     let wait = UnitFile::default()
         .set(
@@ -27,7 +28,12 @@ pub fn render(group: &UnitNames, members: &Members, unit_files: &UnitFiles) -> F
         .stop_timeout(30);
 
     let mut files = Files::new();
-    for unit in group.units.iter().chain(members.keys()).filter(has_cleanup) {
+    for unit in group
+        .units
+        .iter()
+        .chain(members.keys())
+        .filter(|unit| has_cleanup(unit_files, unit))
+    {
         let waiter = group.cleanup(unit);
         let text = new_unit(summary, format!("Prepare the stop of {unit}"))
             .manual("hotspare-gate(8)")

@@ -177,7 +177,7 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
     .guarded_resources(group)
     .and("--act prove")
     .timeouts(180, 30)
-    .set("WatchdogSec", hotspare_config::GATE_WATCHDOG.as_secs())
+    .set("WatchdogSec", group.watchdog(false).as_secs())
     .with(&[
         "WatchdogSignal=SIGTERM",
         "TimeoutAbortSec=1",
@@ -189,7 +189,8 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
     .shared_runtime("hotspare-gate")
     .with(&["RuntimeDirectoryMode=0755", "UMask=0022"])
     .confine(
-        "CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH",
+        "CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH \
+         CAP_SYS_PTRACE",
     )
     .sandbox()
 }

@@ -17,6 +17,7 @@ mod replica;
 mod roles;
 mod stack;
 mod storage;
+pub mod suspension;
 pub mod text;
 mod timers;
 pub mod unit_files;

@@ -65,3 +65,9 @@ def leases_are_granted(b: Ballot, q: Quorum, v: Voter) -> bool:
 def one_holder(a: Ballot, q: Quorum, b: Ballot, r: Quorum) -> bool:
     """I3."""
     return implies(is_active(a, q) and is_active(b, r), s.holder[s.term[a]] == s.holder[s.term[b]])
+
+
+@theorem
+def no_late_resumption(a: Ballot, q: Quorum, b: Ballot) -> bool:
+    """H15: no lease becomes valid again once a later term of another node has been chosen, even if that has ended."""
+    return implies(is_active(a, q) and s.chosen[b] and a < b, s.holder[s.term[a]] == s.holder[s.term[b]])

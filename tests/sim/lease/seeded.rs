@@ -484,6 +484,16 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
             "a restarted lease client resumes a term after its kill deadline",
         ),
         core(
+            F::SuspensionSurvivesOverride,
+            "H15",
+            "a suspended term is renewed after a quorum override",
+        ),
+        core(
+            F::SoloHolderSuspends,
+            "H15",
+            "a pinned primary resumes with its own voter",
+        ),
+        core(
             F::AbandonedIsRenewed,
             "H5",
             "the lease is renewed although the gate exited without a stop proof",

@@ -106,7 +106,11 @@ pub fn explain(config: &Config) -> String {
 
 /// Describes the layers that take over when a component that enforces the deadlines fails.
 fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
-    let gate = hotspare_config::GATE_WATCHDOG.as_secs();
+    let gates = config
+        .groups
+        .iter()
+        .map(|it| it.watchdog(config.suspends(it)));
+    let gate = gates.max().unwrap_or_default().as_secs();
     let daemon = hotspare_config::DAEMON_WATCHDOG.as_secs();
     let mut text = String::from("if a component that enforces these deadlines fails\n");
     let _ = writeln!(
@@ -119,7 +123,7 @@ fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
     );
     let _ = writeln!(
         text,
-        "      {gate} s  the gate hangs: systemd kills it, or hotspare-backstop.service does before the lease expires"
+        "{gate:>8} s  the gate hangs: systemd kills it, or hotspare-backstop.service does before the lease expires"
     );
 
     let (armed, words) = watchdog::summary(watchdogs);

@@ -218,6 +218,12 @@ impl GroupDriver {
         let mut add = |cause, text: &str| reasons.push(Reason::new(cause, text));
         let has = |cause| lease_causes(status).any(|it| it == cause);
 
+        if self.lease.is_suspended() {
+            add(
+                Cause::NotServing,
+                "the group is suspended until the quorum returns, for at most five minutes",
+            );
+        }
         if has(Cause::NoQuorum) {
             add(Cause::NoQuorum, &quorum_problem(status));
         }
@@ -688,6 +694,7 @@ mod tests {
             (true, 6000, 2000, false),
         ] {
             let term = LeaseTerm {
+                may_suspend: false,
                 held,
                 value: LeaseRecord::lease_term(
                     Epoch(1),

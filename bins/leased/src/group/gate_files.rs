@@ -91,6 +91,7 @@ pub fn read_proof(group: &Group) -> Option<(Incarnation, GateOutcome)> {
 #[derive(Default)]
 pub struct Markers {
     pub is_open: bool,
+    pub is_suspendable: bool,
     /// The first problem that hotspare-reconcile.service has reported.
     pub ungated: Option<String>,
     /// Describes maintenance mode, if the group is in it on this node.
@@ -102,6 +103,7 @@ impl Markers {
         let ungated = files::read_or_empty(file(group, "ungated"));
         Self {
             is_open: file(group, "open").exists(),
+            is_suspendable: hotspare_ipc::gate_files::is_suspendable(group),
             ungated: ungated.lines().next().map(str::to_owned),
             maintenance: file(group, "maintenance").exists().then(|| {
                 format!("in storage maintenance mode (hotspare volume repair --done {group})")

@@ -99,6 +99,7 @@ mod tests {
             sent: Timestamp::default(),
             lease: Duration::from_secs(2),
             held: true,
+            may_suspend: false,
         });
         let mut guard = Guard::new(term);
         assert!(matches!(

@@ -73,7 +73,7 @@ impl GroupDriver {
         let now = Duration::from_nanos(now.boot);
         let held = (!self.config.is_lock() && self.lease.phase() == PhaseName::Held)
             .then(|| self.lease.status());
-        let is_primary = held.is_some_and(|status| status.role_up);
+        let is_primary = held.is_some_and(|status| status.role_up) && !self.lease.is_suspended();
         let role = match is_primary {
             true if self.stopped().is_empty() => Role::Serving,
             true => Role::Incomplete,

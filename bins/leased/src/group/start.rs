@@ -260,6 +260,7 @@ mod tests {
             sent: Timestamp::default(),
             lease: Duration::from_secs(2),
             held,
+            may_suspend: false,
         }
     }
 

@@ -113,6 +113,7 @@ mod tests {
             resync,
         };
         let status = Status {
+            settings: None,
             volume: "data".into(),
             group: "default".into(),
             backing: "/dev/x".into(),

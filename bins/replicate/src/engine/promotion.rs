@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The shortest silence after which a peer counts as unreachable. The default lease expires later than this.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
+/// A longer time between two turns of the event loop means that this process was not running.
+const STALL: Duration = Duration::from_secs(1);
 /// How long a promotion waits for the heartbeat daemon.
 const LINKS_TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -123,7 +125,10 @@ impl Engine {
     /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at
     /// 9/12.
     pub(super) fn watch_lease(&mut self) {
-        self.time = clock::now();
+        let before = std::mem::replace(&mut self.time, clock::now());
+        if self.time.longest_since(before) > STALL {
+            self.volume.note_stall(self.now());
+        }
         let Some(serving) = &mut self.serving else {
             return;
         };

@@ -16,7 +16,14 @@ impl Engine {
             self.report_resync(&status);
             self.assess_quality(&status.copies);
             let new = crate::engine::bus::properties(&status);
-            self.answer(EngineReply::Status(Box::new(status)));
+            // The device server of a suspended group is frozen, and a full socket would end its connection.
+            if !self
+                .serving
+                .as_ref()
+                .is_some_and(|it| it.lease.is_suspended(self.time))
+            {
+                self.answer(EngineReply::Status(Box::new(status)));
+            }
             self.publisher.send_if_modified(|old| {
                 *old != new && {
                     *old = new;
@@ -118,6 +125,7 @@ impl Engine {
             volume: self.name.clone(),
             group: self.group.clone(),
             backing: self.backing.clone(),
+            settings: self.config.engine_settings(&self.name),
             bytes: status.size,
             room: self.volume.capacity(),
             role: if status.primary.is_some() {

@@ -23,6 +23,7 @@ pub struct RawGroup {
     pub hold_down: Option<Spanned<Duration>>,
     pub moves_per_hour: Option<Spanned<i128>>,
     pub addresses: Vec<RawAddress>,
+    pub on_quorum_loss: Option<Spanned<String>>,
     pub footprint: Option<Spanned<String>>,
     pub address_order: Option<Spanned<String>>,
     pub hostname: Option<Spanned<String>>,
@@ -180,6 +181,9 @@ const SETTINGS: &[Setting] = &[
     }),
     once("priority", |group, line| {
         group.priority = line.parse(integer_argument)
+    }),
+    once("on-quorum-loss", |group, line| {
+        group.on_quorum_loss = line.word("\"kill\" or \"suspend\"")
     }),
     once("address-order", |group, line| {
         group.address_order = line.word("\"last\" or \"first\"")

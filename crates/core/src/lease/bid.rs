@@ -72,7 +72,10 @@ impl Lease {
         if let (LeaseView::Live(lease), Some(backoff)) = (lease_view, &mut self.backoff) {
             backoff.successor = Some(lease.holder);
         }
-        if !self.wants_lease() || !self.now.any_past(self.bid_not_before) {
+        if !self.wants_lease()
+            || !self.now.any_past(self.bid_not_before)
+            || self.awaits_resumption()
+        {
             return;
         }
         let turn = match lease_view {
@@ -408,6 +411,7 @@ impl Lease {
                     sent,
                     lease: granted,
                     held: true,
+                    may_suspend: false,
                 };
                 self.hold(
                     lease_term,
@@ -510,6 +514,7 @@ impl Lease {
                         sent,
                         lease,
                         held: true,
+                        may_suspend: false,
                     },
                     Duration::ZERO,
                 );
@@ -602,6 +607,7 @@ impl Lease {
                         sent,
                         lease,
                         held: true,
+                        may_suspend: false,
                     },
                     self.now.longest_since(since),
                 );

@@ -80,6 +80,10 @@ impl Lease {
     pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: GateOutcome) {
         match &self.phase {
             Phase::Held(held) if held.lease_term.value.incarnation == incarnation => {
+                if self.is_suspended() {
+                    self.lose_quorum(); // there is no lease to hand over
+                    return self.on_emptied(incarnation, how);
+                }
                 self.end_term(how)
             }
             Phase::Lost(value) if value.incarnation == incarnation => {
@@ -356,6 +360,9 @@ impl Lease {
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
+        if held.lease_term.is_suspended(self.now) {
+            return; // failed units are checked when the term resumes
+        }
         if self.pause.on && held.ending.is_none() && held.claimed {
             let epoch = held.lease_term.value.epoch;
             return self.journal(Event::FailedWhilePaused { epoch });
@@ -442,7 +449,7 @@ impl Lease {
             return false;
         };
         let settled = held.role_up && self.now.any_past(held.since.plus(self.config.hold_down));
-        settled && !self.pause.on && held.ending.is_none()
+        settled && !self.pause.on && held.ending.is_none() && !self.is_suspended()
     }
 
     /// Applies a new candidate order. Safety does not depend on the order, but the set must stay the same.

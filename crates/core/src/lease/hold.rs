@@ -3,6 +3,7 @@
 use super::copies::RequestedSet;
 use super::handover::PendingStop;
 use super::proposal::{Proposal, Quorum, votes};
+use super::view::LeaseView;
 use super::{
     CLAIM_TIMEOUT, Command, Event, Lease, LeaseTerm, Phase, ReplicaState, STOP_RETRY_INTERVAL,
     StopReason,
@@ -16,6 +17,9 @@ use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// The longest time between two attempts of a suspended holder.
+const SUSPENDED_RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// One renewal sent to all voters; answers count only for the round that is current.
 #[derive(Clone, Debug)]
@@ -71,6 +75,9 @@ pub(super) struct Held {
     attempts: u32,
     /// A restarted daemon renews at once, because it knows of no quorum until then.
     renews_early: bool,
+    /// When a suspended holder sent the read that precedes its next renewal.
+    read_sent: Option<Timestamp>,
+    was_suspended: bool,
     /// Voters whose last answer was no: they need the value proposed again.
     stale: BTreeSet<NodeId>,
     /// The ballot of the latest refresh that a majority accepted.
@@ -101,6 +108,8 @@ impl Held {
             round: None,
             attempts: 0,
             renews_early: false,
+            read_sent: None,
+            was_suspended: false,
             stale: BTreeSet::new(),
             refreshed: Ballot::default(),
             solo_acks: None,
@@ -134,6 +143,14 @@ impl Held {
         let (sent, table) = (self.lease_term.sent, self.timetable());
         match self.attempts {
             0 => Some(sent.plus(table.step() / 10).next_turn(table.attempt(0)?)),
+            n @ Timetable::ATTEMPTS.. if self.lease_term.may_suspend => {
+                let period = table.step().min(SUSPENDED_RETRY_MAX);
+                Some(
+                    self.lease_term
+                        .halt_at()
+                        .plus(period * (n - Timetable::ATTEMPTS)),
+                )
+            }
             n => Some(sent.plus(table.attempt(n)?)),
         }
     }
@@ -142,7 +159,7 @@ impl Held {
         if is_disabled(Fault::NoDriftMargin) {
             return self.lease_term.sent.plus(self.lease_term.lease);
         }
-        self.lease_term.sent.plus(self.timetable().kill())
+        self.lease_term.kill_at()
     }
 
     /// Returns whether refreshes are suspended because the next proposal is the handover. The final flush blocks on a
@@ -265,12 +282,15 @@ impl Lease {
             self.now.any_past(held.kill_at())
         };
         if over {
-            let why = StopReason::NoMajority {
-                answering: self.answering(),
-                voters: self.config.voters.len(),
-            };
-            self.lose(why);
+            self.lose_quorum();
         }
+    }
+
+    pub(super) fn lose_quorum(&mut self) {
+        self.lose(StopReason::NoMajority {
+            answering: self.answering(),
+            voters: self.config.voters.len(),
+        });
     }
 
     /// Stops acting at once. The gate sees it on the page and kills; its proof comes in as `Emptied`.
@@ -329,6 +349,7 @@ impl Lease {
     }
 
     pub(super) fn step_held(&mut self) {
+        self.notice_successor();
         let now = self.now;
         let Phase::Held(held) = &mut self.phase else {
             return;
@@ -350,29 +371,50 @@ impl Lease {
             self.release(lease_term.value);
             return;
         }
-        if std::mem::take(&mut held.renews_early)
-            || held.next_attempt().is_some_and(|at| now.any_past(at))
-        {
-            // Skip missed attempts and send a single round.
-            while held.next_attempt().is_some_and(|at| now.any_past(at)) {
-                held.attempts += 1;
-            }
-            let round = RenewalRound::new(now);
-            let LeaseRecord {
-                epoch, incarnation, ..
-            } = held.lease_term.value;
-            let message = ToVoter::Renew {
-                epoch,
-                incarnation,
-                round: round.number,
-            };
-            held.round = Some(round);
-            self.send_to_voters(message);
+
+        let is_suspended = held.lease_term.is_suspended(now);
+        if std::mem::replace(&mut held.was_suspended, is_suspended) && !is_suspended {
+            held.since = now; // the hold-down lets the checks recover from the same outage
+            self.out.push(Command::CheckFailedUnits);
         }
+
+        self.consider_renewal();
         self.yield_again();
         self.consider_refresh();
         self.consider_failback();
         self.consider_uplink();
+    }
+
+    /// Sends a renewal if one is due. A suspended holder first reads a majority. If it could send but not receive, its
+    /// renewals would otherwise keep every other node from taking over.
+    fn consider_renewal(&mut self) {
+        let now = self.now;
+        let has_read = matches!(&self.phase, Phase::Held(held) if held.read_sent.is_some_and(|sent| self.has_read_majority(sent)));
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+
+        // Missed attempts are skipped.
+        let mut is_due = std::mem::take(&mut held.renews_early);
+        while held.next_attempt().is_some_and(|at| now.any_past(at)) {
+            held.attempts += 1;
+            is_due = true;
+        }
+
+        if has_read || (is_due && !held.lease_term.is_suspended(now)) {
+            let round = RenewalRound::new(now);
+            let message = ToVoter::Renew {
+                epoch: held.lease_term.value.epoch,
+                incarnation: held.lease_term.value.incarnation,
+                round: round.number,
+            };
+            held.round = Some(round);
+            held.read_sent = None;
+            self.send_to_voters(message);
+        } else if is_due {
+            held.read_sent = Some(now);
+            self.send_to_voters(ToVoter::Read);
+        }
     }
 
     /// Repeats the stop request in case another job cancelled it.
@@ -437,6 +479,7 @@ impl Lease {
         let (now, quorum, proof) = (self.now, self.holder_quorum(), self.proof());
         let is_for_pin = self.pin_needs_refresh();
         let may_run_solo = self.may_run_solo();
+        let is_cut_off = self.is_suspended() && self.lease_view() == LeaseView::Unknown;
         let lease = self.config.timetable.lease;
         let Phase::Held(held) = &mut self.phase else {
             return;
@@ -444,6 +487,11 @@ impl Lease {
 
         // Retries must fit into the granted lease, which is shorter if the voters have a different configuration.
         let pace = Timetable::new(lease.min(held.lease_term.lease));
+        if is_cut_off {
+            held.refresh = None;
+            held.refresh_not_before = now.plus(pace.step().min(SUSPENDED_RETRY_MAX));
+            return;
+        }
         let prepared_for_handover = held.awaits_handover(self.config.data, self.flush.required);
         let due = is_for_pin
             || proof.is_some()
@@ -513,9 +561,7 @@ impl Lease {
                         .propose(next, now);
                 }
                 Some(newest) => return self.depose(newest.holder),
-                None => unreachable!(
-                    "a majority accepted our value, and any majority has a member of it"
-                ),
+                None => return self.lose_quorum(), // the voters have lost their registers
             }
         }
 

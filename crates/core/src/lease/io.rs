@@ -36,6 +36,8 @@ pub enum Input {
     Abandoned,
     /// A service of the role failed permanently.
     GiveUp,
+    /// Whether the gate could freeze the running group (H15).
+    Suspendable(bool),
     /// Whether a planned handover has to flush volumes first.
     FlushRequired(bool),
     /// That flush has ended, successfully or not.

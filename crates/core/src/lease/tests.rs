@@ -15,4 +15,5 @@ mod recovery;
 mod requests;
 mod starting;
 mod succession;
+mod suspension;
 mod uplink;

@@ -6,13 +6,16 @@ use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Epoch, Incarnation, Timestamp, Timetable};
 use std::time::Duration;
 
+/// A suspension can end at any time.
+const SUSPENDED_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// The state of a lease term relative to its deadlines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseState {
     Valid,
     /// Past 8/12 of the lease: no operation starts or completes until it is renewed.
     Expiring,
-    /// Past 9/12 of the lease, released or superseded.
+    /// Past 9/12 of the lease or the end of a suspension, released or superseded.
     Expired,
 }
 
@@ -56,6 +59,12 @@ impl LeaseWatch {
         Timetable::new(self.last.lease)
     }
 
+    /// Returns whether the group is frozen, according to the last check.
+    #[must_use]
+    pub fn is_suspended(&self, now: Timestamp) -> bool {
+        self.last.is_suspended(now)
+    }
+
     /// Reads the page. If it is torn, the previous contents apply.
     pub fn check(&mut self, now: Timestamp) -> LeaseState {
         let current = self.page.read().unwrap_or(self.last);
@@ -65,7 +74,7 @@ impl LeaseWatch {
         self.last = current;
         let past = |span| now.any_past(current.sent.plus(span));
         match (
-            past(self.timetable().kill()),
+            now.any_past(current.kill_at()),
             past(self.timetable().begin_stop()),
         ) {
             (true, _) => LeaseState::Expired,
@@ -77,6 +86,9 @@ impl LeaseWatch {
     /// Returns the time until the lease expires without renewal or, with `hold`, until it starts expiring.
     #[must_use]
     pub fn until_step(&self, now: Timestamp, hold: bool) -> Duration {
+        if self.is_suspended(now) {
+            return SUSPENDED_POLL_INTERVAL;
+        }
         let steps = [
             hold.then(|| self.timetable().begin_stop()),
             Some(self.timetable().kill()),
@@ -109,6 +121,7 @@ mod tests {
             sent: at(sent),
             lease: Duration::from_millis(1200),
             held: true,
+            may_suspend: false,
         }
     }
 

@@ -43,6 +43,9 @@ pub struct VolumeStatus {
     pub waits: Option<WriteStall>,
     /// The typical time of a write to the local backing, if the volume has had enough recent writes.
     pub write_usec: Option<u64>,
+    /// A digest of the settings that the engine has loaded. Only the same release can compare it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<String>,
 }
 
 /// The replica that blocks writes, and for how long it has done so.

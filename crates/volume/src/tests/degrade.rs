@@ -38,6 +38,19 @@ fn writes_are_suspended_until_the_voters_remove_a_lost_replica() {
 }
 
 #[test]
+fn the_grace_period_begins_again_after_a_suspension() {
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.input(A, Input::SuspendCompletions(true));
+    harness.run(30_000);
+    harness.input(A, Input::SuspendCompletions(false));
+    harness.run(11_900);
+    assert_eq!(harness.requested_sets, []);
+    harness.run(200);
+    assert_eq!(harness.requested_sets, [set(&[A])]);
+}
+
+#[test]
 fn a_replica_that_returns_in_time_stays_in_the_set() {
     let mut harness = Harness::both();
     harness.stalled.insert(B);

@@ -82,6 +82,7 @@ impl World {
             self.rng.bits(),
         )
         .with_pause(machine.pause)
+        .with_suspension(self.suspends)
         .with_manual_failover(self.scenario == Scenario::ManualPair)
         .with_pin(machine.live.cached_pin.unwrap_or(machine.pin), false);
         let live = &mut machine.live;
@@ -148,6 +149,7 @@ impl World {
                 }
                 Command::ToPeer { to, message } => self.send(index, to, Body::Peer(message)),
                 Command::Publish(term) => {
+                    self.check_resumption(index, term);
                     self.machines[index].live.page = Some(term);
                     if !term.held {
                         self.stop(index, GateOutcome::Expired);
@@ -253,6 +255,7 @@ impl World {
             Input::Standby(false),
             Input::Claimed(term),
             Input::RoleUp(term),
+            Input::Suspendable(true),
         ] {
             self.input(index, input);
         }

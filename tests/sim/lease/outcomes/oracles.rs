@@ -2,6 +2,7 @@
 
 use super::world::{LEASE, Machine, Volatile, World};
 use crate::cluster::{id, index};
+use hotspare_core::lease::LeaseTerm;
 use hotspare_core::startup::VoterState;
 use hotspare_core::{Epoch, Timetable};
 
@@ -79,6 +80,21 @@ impl World {
         );
         let last = std::mem::replace(&mut self.last_epoch[self.machines[machine].group], epoch);
         assert!(epoch > last, "epochs_grow: epoch {epoch} follows {last}");
+    }
+
+    /// Checks a page that is about to be published, if it would thaw a group.
+    pub fn check_resumption(&self, index: usize, term: LeaseTerm) {
+        let machine = &self.machines[index];
+        let now = machine.clock(self.now);
+        let is_frozen = machine.live.page.is_some_and(|it| it.is_suspended(now));
+        if is_frozen && term.held && !now.any_past(term.halt_at()) {
+            let epoch = term.value.epoch;
+            let last = self.last_epoch[machine.group];
+            assert!(
+                epoch >= last,
+                "no_late_resumption: epoch {epoch} resumes after {last}"
+            );
+        }
     }
 
     /// Lets `span` pass, in which `primary` must keep its lease term.

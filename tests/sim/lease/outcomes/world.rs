@@ -207,6 +207,8 @@ pub struct World {
     /// A replica unit holds the data, instead of a volume.
     pub has_replica_unit: bool,
     pub has_fences: bool,
+    /// The gate freezes the group when the quorum is lost.
+    pub suspends: bool,
     pub network: Network,
     pub device: Device,
     /// `None` while nothing new goes wrong.
@@ -282,6 +284,7 @@ impl World {
             has_data,
             has_replica_unit: has_data && scenario == Scenario::Force && rng.one_in(2),
             has_fences: scenario == Scenario::FencePair || (is_plain && rng.one_in(5)),
+            suspends: seed % 2 == 1,
             network: Network::default(),
             device: Device::default(),
             faults: None,
@@ -417,7 +420,7 @@ impl World {
                 .as_ref()
                 .filter(|_| live.running.is_some() && !live.stopping)
             {
-                let kill = page.sent.plus(Timetable::new(page.lease).kill());
+                let kill = page.kill_at();
                 next = next.min((machine.real_time(kill.boot), Timer::Gate(index)));
             }
         }

@@ -74,6 +74,7 @@ fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
                 sent: at(won),
                 lease: LEASE,
                 held: true,
+                may_suspend: false,
             },
             at(won),
         )
@@ -99,6 +100,7 @@ fn a_renewal_has_one_turn_also_where_the_clocks_differ() {
             sent: early,
             lease: LEASE,
             held: true,
+            may_suspend: false,
         },
         early,
     );
@@ -168,6 +170,7 @@ fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
             sent: at(0),
             lease: long,
             held: true,
+            may_suspend: false,
         },
         at(0),
     );
@@ -195,6 +198,7 @@ fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
             sent: at(0),
             lease: LEASE,
             held: true,
+            may_suspend: false,
         },
         at(0),
     );
