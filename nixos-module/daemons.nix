@@ -81,21 +81,35 @@ let
   replicationUnits = {
     "hotspare-replicate@" = daemon false;
   }
-  // lib.genAttrs (map (volume: "hotspare-replicate@${volume.name}") topology.localVolumes) (
-    _: daemon true
-  );
+  // lib.listToAttrs (map engine topology.localVolumes);
+
+  # A change of another group does not restart an engine.
+  engine = volume: {
+    name = "hotspare-replicate@${volume.name}";
+    value = daemon true // {
+      restartTriggers = [
+        (builtins.hashString "sha256" (textWith { ${volume.group} = cfg.groups.${volume.group}; }))
+        (toString topology.volumePorts)
+      ];
+    };
+  };
+
+  textWith =
+    groups:
+    import ./kdl.nix (
+      import ./cluster.nix {
+        cfg = cfg // {
+          inherit groups;
+        };
+        inherit lib;
+        inherit (hotspareAnalysis) groups;
+        inherit (topology) voters;
+      }
+    );
 in
 {
   config = lib.mkMerge [
-    {
-      services.hotspare.configText = import ./kdl.nix (
-        import ./cluster.nix {
-          inherit cfg lib;
-          inherit (hotspareAnalysis) groups;
-          inherit (topology) voters;
-        }
-      );
-    }
+    { services.hotspare.configText = textWith cfg.groups; }
 
     (mkIf (cfg.enable || cfg.arbiter.enable) {
       users.users.hotspare = {

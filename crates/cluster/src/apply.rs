@@ -6,6 +6,7 @@ use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::{Change, Facts, Origin, data, voters};
 use hotspare_daemon::{active_config, disk_socket, identity, permissions};
 use hotspare_daemon::{say, say_error};
+use hotspare_ipc::status::volume;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
 use hotspare_node::active::{deferred_changes, last_applied};
@@ -147,16 +148,25 @@ fn reload_systemd(config: &Config) -> Result {
     Ok(())
 }
 
+/// Returns whether the engine of the volume `name` already runs with these settings and the current secret.
+fn is_engine_current(config: &Config, name: &str, unit: &str) -> bool {
+    volume::query(name, RELOAD_TIMEOUT).is_ok_and(|it| it.settings == config.engine_settings(name))
+        && !secret::has_old_credential(unit)
+        && !secret::has_changed_since(unit, &volume::path(name))
+}
+
 fn apply_to_replicas(config: &Config, me: &str) -> Result {
     for (_, volume) in config.volumes() {
         // A restart only pauses I/O, because the device server keeps requests in flight. A node that is no longer a
         // candidate has no replica.
-        let verb = if volume.backings.contains_key(me) {
-            "try-restart"
-        } else {
-            "stop"
-        };
         let unit = format!("hotspare-replicate@{}.service", volume.name);
+        let verb = if !volume.backings.contains_key(me) {
+            "stop"
+        } else if is_engine_current(config, &volume.name, &unit) {
+            continue;
+        } else {
+            "try-restart"
+        };
         if unit::is_loaded(&unit) {
             control_unit(verb, &unit)?;
         }
@@ -186,8 +196,12 @@ fn activate(
     running: Option<&NodeStatus>,
     call: impl Fn(&ControlRequest) -> Result<ControlReply>,
 ) -> Result<Exit> {
+    let me = identity::this_node(config, None).map(|me| me.name.clone());
+    if let Ok(me) = &me {
+        super::retire::record_new_units(config, me)?;
+    }
     reload_systemd(config)?;
-    let me = identity::this_node(config, None)?.name.clone();
+    let me = me?;
     super::retire::stop_former_units(config, &me)?;
     if unit::is_loaded("hotspare-heartbeat") {
         control_unit("try-restart", "hotspare-heartbeat.service")?;

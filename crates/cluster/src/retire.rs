@@ -59,6 +59,15 @@ pub fn convert_old_blocks(config: &Config, me: &str) -> Result<bool> {
     Ok(has_changed)
 }
 
+/// Gives their drop-ins to the units that the next reload will gate, which saves [`record_units`] a second one.
+pub fn record_new_units(config: &Config, me: &str) -> Result {
+    let groups = hotspare_node::node::as_generated(config.groups_of(me));
+    for (unit, note) in units_of(&Vec::from_iter(&groups)) {
+        unit_block::write(&unit, &note)?;
+    }
+    Ok(())
+}
+
 /// Gives each gated unit of `groups` its drop-in. Returns whether systemd must reload.
 pub fn record_units(config: &Config, me: &str, groups: &[&Group]) -> Result<bool> {
     let units = units_of(groups);

@@ -54,8 +54,12 @@ fn is_outdated(credentials: &Path, settings: &str, stores: &[&str]) -> bool {
 /// Returns whether the lease client `unit` reads the secret from its file, and that has changed since the last load.
 pub fn has_changed_since_load(unit: &str) -> bool {
     // The lease client writes this file whenever it starts or reloads.
-    let digest = Path::new(paths::RUNTIME).join("digest");
-    !credentials(unit).join(CREDENTIAL).exists() && is_newer(Path::new(paths::SECRET), &digest)
+    has_changed_since(unit, &Path::new(paths::RUNTIME).join("digest"))
+}
+
+/// Returns whether `unit` reads the secret from its file, and that is newer than `marker`.
+pub fn has_changed_since(unit: &str, marker: &Path) -> bool {
+    !credentials(unit).join(CREDENTIAL).exists() && is_newer(Path::new(paths::SECRET), marker)
 }
 
 /// Compares the change times of two files. Unlike the modification time, a copy or a rename does not preserve them.
