@@ -155,6 +155,7 @@ let
       ++ setting "failback" options.failback
       ++ setting "health" options.health
       ++ setting "on-hang" options.onHang
+      ++ setting "on-quorum-loss" options.onQuorumLoss
       ++ setting "boot-grace" options.bootGrace
       ++ setting "hold-down" options.holdDown
       ++ setting "moves-per-hour" options.movesPerHour

@@ -48,6 +48,7 @@
       outageBudget = "2s";
       failback = "manual";
       onHang = "failover";
+      onQuorumLoss = "suspend";
       services = [ "nginx.service" ];
       probes = [
         {

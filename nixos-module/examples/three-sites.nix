@@ -34,6 +34,7 @@
         };
       };
       onHang = "failover";
+      onQuorumLoss = "suspend";
       services = [ "shop.service" ];
       addresses = [
         {

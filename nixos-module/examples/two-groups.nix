@@ -26,6 +26,7 @@
           "beta"
         ];
         onHang = "failover";
+        onQuorumLoss = "suspend";
         services = [ "nginx.service" ];
         addresses = [
           {
@@ -41,6 +42,7 @@
           "alpha"
         ];
         onHang = "failover";
+        onQuorumLoss = "suspend";
         services = [ "postgresql@17-main.service" ];
         standbyServices = [ "pg-archive.timer" ];
         addresses = [

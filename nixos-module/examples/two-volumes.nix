@@ -38,6 +38,7 @@
         };
       };
       onHang = "failover";
+      onQuorumLoss = "suspend";
       services = [ "database.service" ]; # starts after mounting
       addresses = [
         {

@@ -30,6 +30,7 @@
         create = true; # only if the device is blank
       };
       onHang = "failover";
+      onQuorumLoss = "suspend";
       services = [ "shop.service" ]; # starts after mounting
       addresses = [
         {

@@ -155,6 +155,13 @@ in
           "enforce"
         ])
         "`enforce` runs the footprint monitor, and degrades the group for unreplicated data, a file that a standby lacks or a failed rehearsal. With `warn`, the monitor is optional and only warns. `enforce` is recommended.";
+    onQuorumLoss =
+      defaultsTo "kill"
+        (types.enum [
+          "kill"
+          "suspend"
+        ])
+        "Reaction to a lease that cannot be renewed. `kill` stops the services. `suspend` freezes them, so that they continue with their connections if no other node has taken over, and is recommended.";
     bootGrace = defaultsTo "10s" duration "Time to wait for the preferred node during a cold start.";
     holdDown =
       defaultsTo "10s" duration

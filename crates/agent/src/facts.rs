@@ -12,7 +12,8 @@ use hotspare_os::prelude::*;
 use hotspare_os::process::output;
 use hotspare_os::{paths, systemctl};
 use hotspare_protocol::{Facts, local_networks};
-use hotspare_units::membership;
+use hotspare_units::unit_files::UnitFiles;
+use hotspare_units::{membership, suspension};
 use hotspare_volume_steps::scope::LocalScope;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::path::Path;
@@ -66,6 +67,10 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
             .filter(|ip| ip.parse().is_ok_and(is_in_use))
             .cloned()
             .collect(),
+        suspension_obstacle: suspension::obstacle(
+            &UnitFiles::system(),
+            units.iter().chain(&members),
+        ),
         ..common
     })
 }

@@ -15,6 +15,7 @@ pub mod properties;
 mod registers;
 pub mod start;
 mod strays;
+mod suspension;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -240,6 +241,7 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
 
     let groups: Vec<&Group> = config.groups_of(&me.name).collect();
     let loaded = check_units(&groups, report);
+    suspension::check(config, &groups, report);
     for group in groups {
         units::check_group(&loaded, group, report);
         strays::check_group(group, report);

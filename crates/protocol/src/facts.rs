@@ -55,6 +55,9 @@ pub struct Facts {
     pub firewall: Option<String>,
     /// Requested floating addresses that are already in use.
     pub taken: Vec<String>,
+    /// Why the units cannot be suspended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspension_obstacle: Option<String>,
 }
 
 impl Facts {

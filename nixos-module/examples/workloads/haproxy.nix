@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "haproxy";
   services.hotspare.groups.default = {
+    onQuorumLoss = "suspend";
     checks = [
       {
         http = "http://127.0.0.1/haproxy-alive";

@@ -6,6 +6,7 @@
   services.hotspare.cluster = "iscsi";
   services.hotspare.groups.default = {
     onHang = "failover";
+    onQuorumLoss = "suspend";
     footprint = "enforce";
     services = [ "tgtd.service" ];
     volumes.data = {

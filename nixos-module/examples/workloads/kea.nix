@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "kea";
   services.hotspare.groups.default = {
     onHang = "failover";
+    onQuorumLoss = "suspend";
     footprint = "enforce";
     services = [ "kea-dhcp4-server.service" ];
     addressOrder = "first";

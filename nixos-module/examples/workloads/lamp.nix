@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "lamp";
   services.hotspare.groups.default = {
     onHang = "failover";
+    onQuorumLoss = "suspend";
     footprint = "enforce";
     modules = [
       "mysql"

@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "mariadb";
   services.hotspare.groups.default = {
     onHang = "failover";
+    onQuorumLoss = "suspend";
     footprint = "enforce";
     services = [ "mysql.service" ];
     volumes.data = {

@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "mongodb";
   services.hotspare.groups.default = {
     onHang = "failover";
+    onQuorumLoss = "suspend";
     footprint = "enforce";
     services = [ "mongodb.service" ];
     volumes.data = {

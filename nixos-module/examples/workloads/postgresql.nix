@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "postgresql";
   services.hotspare.groups.default = {
     onHang = "failover";
+    onQuorumLoss = "suspend";
     footprint = "enforce";
     services = [ "postgresql.target" ];
     volumes.data = {

@@ -22,6 +22,7 @@
       ];
       outageBudget = "10s";
       onHang = "failover";
+      onQuorumLoss = "suspend";
       footprint = "enforce";
       services = [ "nginx.service" ];
       probes = [ { http = "http://127.0.0.1/"; } ];

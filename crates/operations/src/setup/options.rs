@@ -91,22 +91,40 @@ impl SetupOptions {
             .values()
             .filter(|facts| facts.runs)
             .filter_map(|facts| facts.text.as_deref());
-        let mut groups = running
+        let running: Vec<Config> = running
             .filter(|text| has_same_nodes(text, &self.args.nodes))
             .flat_map(parse)
-            .flat_map(|config| config.groups);
+            .collect();
+        let mut groups = running.iter().flat_map(|config| &config.groups);
         let is_monitored = groups.all(|group| group.enforces_footprint || group.units.is_empty());
 
         let hang = (!self.required_units().is_empty()).then_some(("on-hang", "failover"));
         let footprint =
             (is_monitored && !self.args.units.is_empty()).then_some(("footprint", "enforce"));
+        let suspend = self
+            .can_suspend(&running, all)
+            .then_some(("on-quorum-loss", "suspend"));
         let known = hang
             .into_iter()
+            .chain(suspend)
             .chain(footprint)
             .filter(|(keyword, _)| all.values().all(|it| it.knows(keyword)));
         known
             .map(|(keyword, value)| format!("    {keyword} {}\n", quoted(value)))
             .collect()
+    }
+
+    /// Returns whether the new group can be suspended, in a cluster that may be `running` already.
+    fn can_suspend(&self, running: &[Config], all: &FactsByNode) -> bool {
+        let args = &self.args;
+        let is_plain =
+            !args.addresses.is_empty() && args.database.is_none() && args.attach.is_none();
+        let has_majority =
+            |config: &Config| !config.is_manual_pair() && config.fenceable().next().is_none();
+        is_plain
+            && !args.pair.manual_failover
+            && running.iter().all(has_majority)
+            && all.values().all(|it| it.suspension_obstacle.is_none())
     }
 
     /// Refuses an `--outage-budget` that an existing configuration would silently override.

@@ -1,0 +1,44 @@
+//! Recommends `on-quorum-loss "suspend"`, or explains why a group cannot have it.
+
+use crate::Report;
+use hotspare_config::{Config, Group};
+use hotspare_ipc::gate_files::external_cgroups;
+use hotspare_os::files;
+use hotspare_units::unit_files::UnitFiles;
+use hotspare_units::{membership, suspension};
+
+pub fn check(config: &Config, groups: &[&Group], report: &mut Report) {
+    let unit_files = UnitFiles::system();
+    let members = membership::gated(groups);
+    for group in groups.iter().filter(|it| !it.is_lock()) {
+        let name = &group.name;
+        let units = group.units.iter().chain(members[name].keys());
+        let has_external = !files::read_or_empty(external_cgroups(name)).is_empty();
+        let obstacle = config
+            .suspension_obstacle(group)
+            .or(has_external.then_some("one of its units runs outside its slice"))
+            .map(str::to_owned)
+            .or_else(|| suspension::obstacle(&unit_files, units))
+            .map(|why| format!("{name} cannot be suspended, because {why}"));
+
+        match (group.wants_suspension, obstacle) {
+            (Some(false), _) => {}
+            (Some(true), None) => report.passed(
+                "unit",
+                format!("{name} is suspended while the quorum is lost"),
+            ),
+            (Some(true), Some(text)) => report.warn(
+                "unit",
+                format!("{text}: remove `on-quorum-loss` from the group"),
+            ),
+            (None, Some(text)) => report.passed("unit", text),
+            (None, None) => {
+                let advice = "add `on-quorum-loss \"suspend\"` to the group";
+                report.warn(
+                    "unit",
+                    format!("a short network outage restarts {name}: {advice}"),
+                );
+            }
+        }
+    }
+}
