@@ -86,7 +86,7 @@ torture-disk: vmtools ## Inject power failures and disk restores under random wr
 	MINUTES=$(or $(MINUTES),60) SEED=$(SEED) FAULT=$(FAULT) vm-tests/run vm-torture
 torture-db: vmtools ## Inject random faults into replicated databases in virtual machines: MINUTES=30 SEED=7 NAME=mariadb
 	MINUTES=$(or $(MINUTES),30) SEED=$(SEED) vm-tests/run $(patsubst %,vm-%-random,$(or $(NAME),postgresql mariadb valkey))
-bench: labtools  ## Compare failover times with keepalived on an idle machine: RUNS=20, PART=address
+bench: labtools  ## Compare failover times with keepalived on an idle machine: RUNS=20, PART=address or stall
 	vm-tests/run --bench $(PART) --runs $(or $(RUNS),20)
 bench-volume: vmtools ## Compare volumes with DRBD 8.4 and QEMU, and time their takeover, on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-volume bench-volume-ublk bench-volume-latency bench-volume-sync bench-volume-host bench-volume-size bench-resync bench-takeover bench-takeover-vm

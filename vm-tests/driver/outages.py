@@ -15,6 +15,7 @@ import statistics
 import time
 
 from halts import Halts
+from measure import harmless_stall
 
 VRRP = """vrrp_instance web {{
     state BACKUP
@@ -46,12 +47,14 @@ ADDRESS_ONLY = "hotspare, default, only an address"
 TUNED = "keepalived, adverts 0.1 s (no quorum)"
 # The role moves more often in a benchmark than it should in an hour.
 STACKS = [
-    ("hotspare, default (lease 1.8 s, quorum)", "moves-per-hour 0", None),
-    ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', 'moves-per-hour 0; outage-budget "550ms"', None),
+    ("hotspare, default (lease 1.8 s, quorum)", 'moves-per-hour 0; on-quorum-loss "suspend"', None),
+    ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', 'moves-per-hour 0; on-quorum-loss "suspend"; outage-budget "550ms"', None),
     (ADDRESS_ONLY, "moves-per-hour 0", None),
     ("keepalived, default (adverts 1 s, no quorum)", "", vrrp("1")),
     (TUNED, "", vrrp("0.1")),
 ]
+# Seconds between two renewals or adverts of each stack.
+PERIODS = (0.606, 0.5 / 3, 0.606, 1, 0.1)
 
 
 class Bench:
@@ -153,12 +156,14 @@ class Bench:
 
 
 def run(make, runs: int, part: str) -> int:
-    """Measures everything, or only the switchover of an address if `part` is "address"."""
+    """Measures everything, or only the switchover of an address if `part` is "address", or power cuts and stalls if it is "stall"."""
     print(f"bench: {runs} runs each, load {os.getloadavg()[0]:.2f} at the start", flush=True)
     rows, notes = [], []
     medians = {}
-    for name, more, peer in STACKS:
+    for (name, more, peer), period in zip(STACKS, PERIODS):
         if part == "address" and name not in (ADDRESS_ONLY, TUNED):
+            continue
+        if part == "stall" and name == ADDRESS_ONLY:
             continue
         lab = make(f"    {more}\n" if more else "", peer)
         bench = Bench(lab, peer is None, peer is None and name != ADDRESS_ONLY)
@@ -177,6 +182,8 @@ def run(make, runs: int, part: str) -> int:
             kinds.append(("after a primary that was cut off is heard again", bench.healed))
             if part == "address" or name == ADDRESS_ONLY:
                 kinds = [("planned move", bench.planned)]
+            if part == "stall":
+                kinds = kinds[:1]
             for kind, measure in kinds:
                 began = time.monotonic()
                 # Clients of keepalived may go on for most of a minute by what they last heard of the address.
@@ -192,15 +199,20 @@ def run(make, runs: int, part: str) -> int:
                     row = f"| {name} | of that, without what nginx took for itself | {statistics.median(more_took):.0f} | {more_took[-1]:.0f} | {more_took[0]:.0f} | {runs} | |"
                     print(row, flush=True)
                     rows.append(row)
-            if bench.moves_nginx and not notes:
+            if outage := medians.get((name, "power cut")):
+                stall = harmless_stall.longest(bench.settled, outage / 1000, period) * 1000
+                rows.append(f"| {name} | longest harmless stall, {stall / outage:.2f} of the outage | {stall:.0f} | | | {harmless_stall.PHASES} | |")
+                print(rows[-1], flush=True)
+            if bench.moves_nginx and not notes and part == "all":
                 notes.append(bench.footprint())
                 print(notes[-1], flush=True)
             versions = bench.alpha.succeed("keepalived --version 2>&1 | sed -n 1p; systemctl --version | sed -n 1p; uname -r")
         finally:
             bench.halts.close()
             lab.release()
-    ratio = medians[ADDRESS_ONLY, "planned move"] / medians[TUNED, "planned move"]
-    notes.append(f"the switchover of an address takes {ratio:.2f} of tuned keepalived's time")
+    if part != "stall":
+        ratio = medians[ADDRESS_ONLY, "planned move"] / medians[TUNED, "planned move"]
+        notes.append(f"the switchover of an address takes {ratio:.2f} of tuned keepalived's time")
     print("\n| stack | fault | median ms | maximum | minimum | runs | machine stood still, ms |\n|---|---|---|---|---|---|---|")
     print("\n".join(rows))
     print("\n".join(["", *notes, *versions.splitlines(), f"load {os.getloadavg()[0]:.2f} at the end"]))

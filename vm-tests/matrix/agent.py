@@ -17,6 +17,9 @@ import threading
 PF_KTHREAD = 0x200000
 # System calls are expensive in user-mode Linux, and most processes are kernel threads, whose titles are read only once.
 kernel_threads: dict[str, str] = {}
+SIGKILL_BIT = 1 << 8
+# The user time of each frozen or killed process when it was first seen in that state.
+halted_at: dict[str, int] = {}
 
 
 def read(path: str) -> str:
@@ -37,6 +40,16 @@ def title(pid: str) -> str:
     return ""
 
 
+def is_halted(pid: str) -> bool:
+    """Whether the process is killed or in a frozen slice, and has used no time in user mode since."""
+    fields = read(f"/proc/{pid}/stat").rpartition(")")[2].split()
+    group = re.search(r"0::(/cluster.slice/[^/]+)", read(f"/proc/{pid}/cgroup"))
+    if not int(fields[28]) & SIGKILL_BIT and not (group and read(f"/sys/fs/cgroup{group[1]}/cgroup.freeze") == "1"):
+        halted_at.pop(pid, None)
+        return False
+    return int(fields[11]) <= halted_at.setdefault(pid, int(fields[11])) + 1  # the kernel rounds to ticks
+
+
 def find_processes(pattern: str) -> list[str]:
     pids = list(filter(str.isdigit, os.listdir("/proc")))
     for pid in kernel_threads.keys() - pids:
@@ -45,7 +58,7 @@ def find_processes(pattern: str) -> list[str]:
     for pid in pids:
         with contextlib.suppress(OSError, IndexError):
             if match := re.match(pattern, title(pid)):
-                found.append(f"process {pid} ({match[0]})")
+                found.append("halted" if is_halted(pid) else f"process {pid} ({match[0]})")
     return found
 
 

@@ -8,12 +8,24 @@ from collections.abc import Callable
 from .oracle import DETECTION_TIME, Rule
 from .testbed import Node
 from .trial import Trial
+from .workload import ADDRESS
 
 
 def second_instance(trial: Trial) -> None:
     standby = trial.other(trial.primary())
     standby.succeed("nginx; sleep 2; nginx -s stop")
     trial.wait(lambda: not trial.history.activity[standby.name][-1].value, Rule.RECOVERY, "nginx to exit")
+
+
+def suspended_sender(trial: Trial) -> None:
+    """A node whose nginx is frozen sends from the service address after its successor has started."""
+    transparent = "s = socket(AF_INET, SOCK_DGRAM); s.setsockopt(SOL_IP, IP_TRANSPARENT, 1); s.setsockopt(SOL_SOCKET, SO_BROADCAST, 1)"
+
+    def send_and_reconnect(node: Node) -> None:
+        node.succeed(f"""python3 -c 'from socket import *; {transparent}; s.bind(("{ADDRESS}", 80)); s.sendto(b"", ("192.0.2.255", 9))'""")
+        node.unblock()
+
+    trial.fail_over(lambda node: node.block(), send_and_reconnect)
 
 
 def unreplicated_data(trial: Trial) -> None:
@@ -50,6 +62,7 @@ def broken_standby(trial: Trial) -> None:
 CONTROLS: dict[Rule, Callable[[Trial], None]] = {
     Rule.EXCLUSIVE: second_instance,
     Rule.DURABLE: unreplicated_data,
+    Rule.KERNEL_STATE: suspended_sender,
     Rule.TRUTHFUL: disconnected_client,
     Rule.OUTAGE: prolonged_outage,
     Rule.TAKEOVER: broken_standby,  # last, because it leaves the service broken

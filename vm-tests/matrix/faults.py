@@ -13,7 +13,7 @@ from layers import ARCHIVES
 from nspawn import sh
 
 from . import quorum_disk
-from .oracle import DETECTION_TIME, Rule, Sample
+from .oracle import DETECTION_TIME, Rule, Sample, Violation
 from .testbed import CONFIG, HOTSPARE_DEBS, Node
 from .trial import Trial
 from .workload import CANDIDATES, VOTERS
@@ -74,6 +74,43 @@ def freeze(trial: Trial) -> None:
 
     trial.fail_over(stop, thaw)
     trial.isolate_primary()
+
+
+@contextmanager
+def hiccup(trial: Trial) -> Iterator[Node]:
+    """Provides the primary, which must not reset. A group that is suspended must also keep its node and its lease term."""
+    primary = trial.primary()
+    invocation = "systemctl show -P InvocationID cluster-lease"
+    before = primary.succeed(invocation)
+    yield primary
+
+    since = time.monotonic()
+    trial.wait_protected(since + trial.testbed.outage_budget)
+    trial.record_outage(trial.started)
+    if "on-quorum-loss" in trial.testbed.guide.example.read_text() and primary.succeed(invocation) != before:
+        raise Violation(Rule.STABLE, f"the group was restarted on {primary.name}")
+
+
+def stall(trial: Trial) -> None:
+    """The primary stands still for half of the outage budget."""
+    with hiccup(trial) as primary:
+        since = time.monotonic()
+        primary.freeze()
+        time.sleep(trial.testbed.outage_budget / 2)
+        primary.thaw()
+        trial.history.freezes.append(Sample(since, time.monotonic(), primary.name))
+
+
+def blackout(trial: Trial) -> None:
+    """The whole network fails for 20 s, and the primary's ports return last."""
+    with hiccup(trial) as primary:
+        nodes = (trial.testbed["witness"], trial.other(primary), primary)
+        for node in nodes:
+            node.block()
+        time.sleep(20)
+        for node in nodes:
+            time.sleep(1)
+            node.unblock()
 
 
 def service_crash(trial: Trial) -> None:
@@ -212,5 +249,5 @@ def slow_disk(trial: Trial) -> None:
 LATENT_FAULTS = (partial_partition, read_only_witness, lossy_port, slow_disk)
 FAULTS: dict[str, Callable[[Trial], None]] = {
     fault.__name__.replace("_", "-"): fault
-    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, service_crash, crash_loop, hang, reboot, cold_start, upgrade, *LATENT_FAULTS)
+    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, stall, blackout, service_crash, crash_loop, hang, reboot, cold_start, upgrade, *LATENT_FAULTS)
 }

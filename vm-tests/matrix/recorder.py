@@ -41,6 +41,11 @@ def service_packet(packet: bytes, ether_type: int, port: int) -> str | None:
     return None
 
 
+def address_packet(packet: bytes, ether_type: int, address: str) -> str | None:
+    """Describes an IPv4 packet from `address`."""
+    return f"a packet from {address}" if ether_type == 0x0800 and packet[12:16] == ip_address(address).packed else None
+
+
 class Channel:
     """A connection to a machine's agent that is re-established after each boot."""
 
@@ -68,24 +73,38 @@ class Recorder:
         self.history = History()
         self.stopped = threading.Event()
         self.sequence = itertools.count(1)
+        self.halted: set[str] = set()  # the nodes with frozen or killed processes
         self._poll(partial(self._request, Channel(testbed["client"], 0)), REQUEST_INTERVAL, self.history.requests)
         for name in CANDIDATES:
             self._poll(partial(self._activity, Channel(testbed[name], 0)), ACTIVITY_INTERVAL, self.history.activity.setdefault(name, []))
         for name in self.workload.nodes:
             self._poll(partial(self._status, Channel(testbed[name], 1)), STATUS_INTERVAL, self.history.statuses.setdefault(name, []))
+        self.history.packets = {name: [] for name in CANDIDATES}
+        threading.Thread(target=self._capture_on_demand, daemon=True).start()
+
+    def _has_remnants(self) -> bool:
+        """Whether something may outlive its lease, and is therefore judged by what it sends."""
+        return bool(self.workload.kernel_port or self.halted)
+
+    def _capture_on_demand(self) -> None:
+        while not self.stopped.wait(ACTIVITY_INTERVAL / 4):
+            if self._has_remnants():
+                self._capture()
+
+    def _describe(self, node: str, packet: bytes, ether_type: int) -> str | None:
         if self.workload.kernel_port:
-            self.history.packets = {name: [] for name in CANDIDATES}
-            threading.Thread(target=self._capture, daemon=True).start()
+            return service_packet(packet, ether_type, self.workload.kernel_port)
+        return address_packet(packet, ether_type, self.workload.address) if node in self.halted else None
 
     def _capture(self) -> None:
         """Listens on the candidates' switch ports, which receive their packets even during a partition."""
         with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_P_ALL)) as wire:
             wire.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
             wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 24)
-            while not self.stopped.is_set():
+            while not self.stopped.is_set() and self._has_remnants():
                 packet, ancillary, _, (interface, ether_type, direction, *_) = wire.recvmsg(128, 64)
                 node = interface.partition("-")[2]
-                if node in CANDIDATES and direction != socket.PACKET_OUTGOING and (text := service_packet(packet, ether_type, self.workload.kernel_port)):
+                if node in CANDIDATES and direction != socket.PACKET_OUTGOING and (text := self._describe(node, packet, ether_type)):
                     seconds, microseconds = struct.unpack("ll", ancillary[0][2])
                     at = seconds + microseconds / 1e6 - time.time() + time.monotonic()
                     self.history.packets[node].append(Sample(at, at, text))
@@ -109,7 +128,12 @@ class Recorder:
         return Reply(number, ok, output)
 
     def _activity(self, channel: Channel) -> frozenset[str]:
-        return frozenset(channel.call(processes=self.workload.processes, address=self.workload.address, test=self.workload.active_test) or ())
+        found = frozenset(channel.call(processes=self.workload.processes, address=self.workload.address, test=self.workload.active_test) or ())
+        if "halted" in found:
+            self.halted.add(channel.machine.name)
+        else:
+            self.halted.discard(channel.machine.name)
+        return found - {"halted"}
 
     @staticmethod
     def _status(channel: Channel) -> Status:

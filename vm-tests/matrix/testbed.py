@@ -92,7 +92,9 @@ class Testbed:
         own_budget = re.search(r'outage-budget "(\d+)s"', self.guide.example.read_text())
         self.outage_budget = int(own_budget[1]) if own_budget else 10 if self.workload.kernels else 3
         self.needs_preconfiguration = bool(self.workload.kernels) and not own_budget
-        if not own_budget:
+        if self.workload.default_budget:
+            self.outage_budget = 2
+        elif not own_budget:
             self.settings = f'    outage-budget "{self.outage_budget}s"\n{self.settings}'
         self.work = Path(tempfile.mkdtemp(prefix="run-", dir=cluster.LAB))
         sh("mount", "-t", "tmpfs", "-o", "size=10g", "tmpfs", str(self.work))

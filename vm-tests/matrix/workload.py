@@ -64,6 +64,8 @@ class Workload:
     """Whether the third voter is a disk. The machine called witness is then its iSCSI target, and does not run hotspare."""
     fences_itself: bool = False
     """Whether the service resets a node that has been frozen."""
+    default_budget: bool = False
+    """Whether the harness leaves the outage budget at its default."""
     slow_start: bool = False
     """Whether the service needs a whole processor to start within the takeover timeout."""
     disk_mb: int = 256

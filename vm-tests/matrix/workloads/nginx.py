@@ -7,5 +7,6 @@ WORKLOAD = Workload(
     request=f"curl -fsS -m 1 http://{ADDRESS}/?$N",
     names_node=True,
     processes="nginx: (master|worker)",
+    default_budget=True,
     optional_probe=True,
 )

@@ -7,6 +7,7 @@ PSQL = f"/usr/lib/postgresql/17/bin/psql -qAt postgresql://shop:secret@{ADDRESS}
 
 WORKLOAD = Workload(
     title="PostgreSQL replication",
+    default_budget=True,
     request=f'timeout 1 {PSQL} -c "INSERT INTO orders VALUES ($N)"',
     stored=f"{PSQL} -c 'SELECT id FROM orders'",
     processes="postgres: .*walwriter",
