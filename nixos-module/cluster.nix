@@ -156,6 +156,7 @@ let
       ++ setting "health" options.health
       ++ setting "on-hang" options.onHang
       ++ setting "on-quorum-loss" options.onQuorumLoss
+      ++ setting "busy-timeout" options.busyTimeout
       ++ setting "boot-grace" options.bootGrace
       ++ setting "hold-down" options.holdDown
       ++ setting "moves-per-hour" options.movesPerHour

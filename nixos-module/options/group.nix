@@ -148,6 +148,9 @@ in
           "failover"
         ])
         "Reaction to a server that no longer accepts clients. `warn` only reports it; `failover` treats it as a failure, and is recommended.";
+    busyTimeout =
+      defaultsTo "5min" duration
+        "Time without progress after which a server that has clients counts as hung.";
     footprint =
       defaultsTo "warn"
         (types.enum [

@@ -77,13 +77,6 @@ pub fn main() -> ExitCode {
 /// Reports a failed unit, given as GROUP:UNIT. systemd passes the cause in `MONITOR_SERVICE_RESULT` (systemd.exec(5)).
 fn give_up(failed: &str) -> Result<Exit> {
     let (group, unit) = failed.split_once(':').unwrap_or((failed, ""));
-    if unit.starts_with("cluster-probe") && strays::is_stopped(group) {
-        // The probe is ordered after the services, so its start waits for them.
-        say!(
-            "{group}: {unit} failed while a service was manually stopped or restarting; retrying without a failover"
-        );
-        return systemd::run("start --no-block", &[unit]).map(|()| Exit::Done);
-    }
     if let Some(why) = manual_action(unit) {
         say!("{group}: {unit} {why}; no failover is needed");
         return Ok(Exit::Done);
@@ -114,8 +107,8 @@ fn parse_manual_action(properties: &str) -> Option<&'static str> {
         ("failed", "" | "0") => LastInvocation::read(properties)
             .was_stopped()
             .then_some("was stopped"),
-        ("deactivating" | "inactive", "" | "0") => None,
-        // "deactivating" or "inactive" with a job means that the next restart has already begun.
+        ("inactive", "" | "0") => None,
+        // The unit has been started again. If that fails too, it is reported again.
         ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => {
             Some("is restarting")
         }
@@ -319,11 +312,11 @@ mod tests {
                 parse_manual_action(&format!("ActiveState={state}\nJob=812\n")),
                 Some("is restarting")
             );
-            assert_eq!(
-                parse_manual_action(&format!("ActiveState={state}\nJob=\n")),
-                None,
-                "no job is queued"
-            );
         }
+        assert_eq!(parse_manual_action("ActiveState=inactive\nJob=\n"), None);
+        assert_eq!(
+            parse_manual_action("ActiveState=deactivating\nJob=\n"),
+            Some("is restarting")
+        );
     }
 }

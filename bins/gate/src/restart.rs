@@ -14,28 +14,16 @@ use std::time::Duration;
 pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result {
     let is_probe = |unit: &str| unit.starts_with("cluster-probe-");
     let is_service = |unit: &str| !unit.ends_with(".mount") && !hotspare_config::is_own_unit(unit);
-    let show = |unit: &str| systemd::show(&format!("Id,{}", LastInvocation::PROPERTIES), &[unit]);
     let failure = monotonic_time(failed_at)?;
     let members = target_dependencies(group, "Wants,ConsistsOf")?;
-    let shown = show(failed)?;
+    let shown = systemd::show(&format!("Id,{}", LastInvocation::PROPERTIES), &[failed])?;
     let is_member = members.iter().any(|unit| unit == value(&shown, "Id"));
     if !is_member || !open_file(group).exists() || !needs_restart(&shown, failure) {
         return Ok(());
     }
 
-    // A probe does not say which service is at fault.
-    let mut units = vec![failed];
-    for unit in members
-        .iter()
-        .filter(|unit| is_probe(failed) && is_service(unit) && unit.ends_with(".service"))
-    {
-        let shown = show(unit)?;
-        if value(&shown, "ActiveState") == "active" && needs_restart(&shown, failure) {
-            units.push(unit);
-        }
-    }
-
-    say!("{group}: restarting {}", units.join(", "));
+    let units = [failed];
+    say!("{group}: restarting {failed}");
     // This lifts the start limit, also of the units that have failed as a consequence.
     let mut wanted = target_dependencies(group, "Wants")?;
     wanted.retain(|unit| {

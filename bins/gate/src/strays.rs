@@ -9,7 +9,7 @@ use crate::systemd::{self, PROPERTIES, Unit, query_units, target_dependencies, u
 use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, cgroup, clock, journal, message_id};
 use hotspare_ipc::gate_files::{external_cgroups, file, open_file};
-use hotspare_ipc::strays::{self, Recovery, RecoveryAction};
+use hotspare_ipc::strays::{self, OpenSockets, Recovery, RecoveryAction};
 use hotspare_os::files;
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl::value;
@@ -36,19 +36,6 @@ fn members(group: &str) -> Result<Vec<String>> {
 
 fn names(units: &[Unit]) -> Vec<&str> {
     units.iter().map(|unit| unit.name.as_str()).collect()
-}
-
-/// Returns whether a service of the group is restarting or manually stopped. Package upgrades stop first and start later.
-pub fn is_stopped(group: &str) -> bool {
-    let listed =
-        |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
-    let units = target_dependencies(group, "Wants")
-        .and_then(|members| query_units(&members))
-        .unwrap_or_default();
-    open_file(group).exists()
-        && units
-            .iter()
-            .any(|unit| listed(unit) && (unit.in_transition || unit.stopped))
 }
 
 /// Handles the groups that the lease client has reported (hotspare-strays.service).
@@ -99,14 +86,35 @@ fn recover(request: &Recovery) -> Result {
 
     match request.action {
         RecoveryAction::Kill => Unit::read(&shown).iter().for_each(kill),
-        // The job mode keeps this from replacing the stop job of a handover.
+        RecoveryAction::ListSockets { wanted } => {
+            let directory = cgroup::unit_directory(value(&shown, "ControlGroup"));
+            let processes = directory.iter().flat_map(|it| cgroup::processes(it));
+            let sockets = OpenSockets {
+                invocation: request.invocation.clone(),
+                wanted,
+                inodes: processes.flat_map(socket_inodes).collect(),
+            };
+            files::write_json(OpenSockets::file(unit), &sockets, 0o644)?;
+        }
         _ => {
-            if let Err(failure) = systemd::run("try-restart --no-block --job-mode=fail", &[unit]) {
+            // This start must not use up the unit's start limit, or replace the stop job of a handover.
+            let done = systemd::run("reset-failed", &[unit])
+                .and_then(|()| systemd::run("try-restart --no-block --job-mode=fail", &[unit]));
+            if let Err(failure) = done {
                 say_error!("{failure}");
             }
         }
     }
     Ok(())
+}
+
+fn socket_inodes(pid: u32) -> impl Iterator<Item = u32> {
+    let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter();
+    descriptors.flatten().flatten().filter_map(|entry| {
+        let target = entry.path().read_link().ok()?;
+        let inode = target.to_str()?.strip_prefix("socket:[")?;
+        inode.trim_end_matches(']').parse().ok()
+    })
 }
 
 fn kill(unit: &Unit) {

@@ -5,8 +5,8 @@ use hotspare_os::prelude::*;
 use hotspare_os::systemctl::{self, split_list, value};
 use std::path::{Path, PathBuf};
 
-pub const PROPERTIES: &str = "Id,ActiveState,SubState,Job,ControlGroup,Slice,Result,\
-    ActiveEnterTimestampMonotonic,RemainAfterExit,MainPID";
+pub const PROPERTIES: &str =
+    "Id,ActiveState,SubState,Job,ControlGroup,Slice,RemainAfterExit,MainPID";
 
 /// The state of a group's unit, as systemd reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,12 +14,8 @@ pub struct Unit {
     pub name: String,
     /// Neither inactive nor failed.
     pub active: bool,
-    /// Starting, stopping or reloading.
-    pub in_transition: bool,
     /// A job for it is waiting or running.
     pub queued: bool,
-    /// It ran and exited successfully, which indicates a manual stop.
-    pub stopped: bool,
     /// It remains active without a main process, and is running its stop commands.
     undoing: bool,
     /// Its current cgroup.
@@ -35,18 +31,10 @@ impl Unit {
         let directory = cgroup::unit_directory(get("ControlGroup"))
             .filter(|directory| directory.ends_with(&name));
         let active = !matches!(get("ActiveState"), "inactive" | "failed");
-        let in_transition = matches!(
-            get("ActiveState"),
-            "activating" | "deactivating" | "reloading"
-        );
-        let ended = get("ActiveState") == "inactive" && get("Result") == "success";
-        let ran = !matches!(get("ActiveEnterTimestampMonotonic"), "" | "0");
 
         Some(Unit {
             active,
-            in_transition,
             queued: !matches!(get("Job"), "" | "0"),
-            stopped: ended && ran,
             undoing: matches!(
                 ["RemainAfterExit", "MainPID", "SubState"].map(get),
                 ["yes", "0", "stop" | "stop-post"]
@@ -151,25 +139,6 @@ mod tests {
             None,
             "a shared cgroup must never be killed"
         );
-    }
-
-    #[test]
-    fn a_clean_exit_is_a_manual_stop() {
-        let stopped = |text: &str| {
-            Unit::read(&format!("Id=web.service\n{text}"))
-                .unwrap()
-                .stopped
-        };
-        assert!(stopped(
-            "ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=7"
-        ));
-        assert!(
-            !stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=0"),
-            "it never ran"
-        );
-        assert!(!stopped(
-            "ActiveState=failed\nResult=exit-code\nActiveEnterTimestampMonotonic=7"
-        ));
     }
 
     #[test]

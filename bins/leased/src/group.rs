@@ -183,7 +183,7 @@ impl GroupDriver {
             reported: report::ReportState::after(resumed),
             connections: PeerConnections::default(),
             flushers: Flushers::new(group),
-            supervisor: Supervisor::new(&group.name, group.fails_over_on_hang == Some(true)),
+            supervisor: Supervisor::new(group, resumed),
         };
 
         run.set_out(Path::new(paths::OUT_FILE).exists());

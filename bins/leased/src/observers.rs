@@ -21,6 +21,7 @@ pub mod strays;
 mod subscription;
 pub mod timers;
 mod unit_sources;
+mod unix_sockets;
 mod watched;
 
 pub use watched::{Watched, WatchedGroup, required_units};

@@ -7,9 +7,12 @@
 //!  sockets and cgroups ----------> observers::stalls
 //! ```
 //!
+//! The supervisor collects [`evidence`] of faults, and [`policy`] decides about each of them.
 //! No safety rule depends on this module. A failover takes the same path as that for a failed unit.
 
 mod crashes;
+mod evidence;
+pub mod policy;
 pub mod progress;
 pub mod queue;
 pub mod requests;

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Run a periodic health check.
 ///
 /// Signals readiness (sd_notify) after --rise consecutive successes, then exits with status 1 after --fall consecutive
-/// failures. For a `probe` in the configuration it runs on the primary, and its exit causes a failover. For an `uplink`
+/// failures. For a `probe` in the configuration it runs on the primary, and its exit can cause a failover. For an `uplink`
 /// it runs on every candidate and reports the result to hotspare-leased.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-probe", version)]

@@ -2,6 +2,7 @@
 //!
 //! The main loop runs one check per interval. It notifies systemd when the check first counts as healthy, and exits
 //! with an error after the configured number of consecutive failures.
+//! The lease client reads the last result from the unit's `StatusErrno=`.
 
 mod args;
 mod check;
@@ -12,10 +13,11 @@ use hotspare_core::probe::{ProbeCounter, ProbeVerdict};
 use hotspare_daemon::{Priority, journal, message_id, notify, record, run};
 use hotspare_os::prelude::*;
 use hotspare_prober::check::{Kind, ask};
+use nix::errno::Errno;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Check interval until the service is first healthy, so that a failover does not wait for a full interval.
+/// The first check interval, so that a failover does not wait for a full one. It grows while the check fails.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
 /// How late a round may be. systemd then kills this process, so that its last result does not count any longer.
 const WATCHDOG_MARGIN: Duration = Duration::from_secs(10);
@@ -54,6 +56,8 @@ pub fn main() -> ExitCode {
 fn watch(args: &Args) -> Result<Exit> {
     let mut tally = ProbeCounter::new(args.rise, args.fall);
     let mut up = false;
+    let mut reported = None;
+    let started = Instant::now();
     let Args { group, fall, .. } = args;
     let probe = describe(&args.kind);
 
@@ -65,7 +69,17 @@ fn watch(args: &Args) -> Result<Exit> {
         if let (Err(why), true) = (&result, up) {
             let bad = tally.bad_in_a_row();
             tracing::warn!("{group}: {probe} failed ({bad} of {fall} in a row): {why}");
-            notify::status(&format!("{bad} of {fall} consecutive failures: {why}"));
+        }
+        let status = match &result {
+            Ok(()) => (0, "healthy".into()),
+            Err(why) => (
+                classify(args, why, began.elapsed()) as i32,
+                format!("{probe}: {why}"),
+            ),
+        };
+        if reported.as_ref() != Some(&status) {
+            notify::result(status.0, &status.1);
+            reported = Some(status);
         }
 
         match verdict {
@@ -85,16 +99,27 @@ fn watch(args: &Args) -> Result<Exit> {
                 );
                 return Err(Failure::new(Exit::No, message));
             }
-            None if up && result.is_ok() => notify::status("healthy"),
             None => {}
         }
 
         let pause = if up {
             args.interval
         } else {
-            args.interval.min(STARTUP_INTERVAL)
+            args.interval
+                .min(STARTUP_INTERVAL.max(started.elapsed() / 20))
         };
         std::thread::sleep(pause.saturating_sub(began.elapsed()));
+    }
+}
+
+/// Tells a late answer from a wrong one and from none at all.
+fn classify(args: &Args, why: &str, took: Duration) -> Errno {
+    if took >= args.timeout * 9 / 10 {
+        Errno::ETIMEDOUT
+    } else if why.starts_with("http status") || matches!(args.kind, Kind::Exec { .. }) {
+        Errno::EPROTO
+    } else {
+        Errno::ECONNREFUSED
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads the queues in which clients wait for the servers of this network namespace.
 
+pub use crate::sock_diag::UnixSocket;
 use crate::sock_diag::{Entry, SockDiag};
 use std::io;
 use std::net::SocketAddr;
@@ -18,6 +19,8 @@ const EPHEMERAL_PORTS_START: u16 = 32768;
 pub enum Port {
     Tcp(u16),
     Udp(u16),
+    /// The inode of a listening Unix socket.
+    Unix(u32),
 }
 
 impl std::fmt::Display for Port {
@@ -25,6 +28,7 @@ impl std::fmt::Display for Port {
         match self {
             Port::Tcp(number) => write!(f, "TCP port {number}"),
             Port::Udp(number) => write!(f, "UDP port {number}"),
+            Port::Unix(_) => write!(f, "a Unix socket"),
         }
     }
 }
@@ -64,8 +68,30 @@ impl Listener {
 pub struct Client {
     pub local: SocketAddr,
     pub id: u64,
-    /// The bytes that the server has read and written, or `None` until it has accepted the connection.
-    pub transferred: Option<u64>,
+    /// `None` until the server has accepted the connection.
+    pub accepted: Option<Connection>,
+}
+
+/// What a server has done on a connection, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Connection {
+    pub read: u64,
+    pub written: u64,
+    /// The client has closed its side.
+    pub is_closed: bool,
+}
+
+/// Lists the listening Unix sockets.
+pub fn unix_listeners() -> io::Result<Vec<UnixSocket>> {
+    match SockDiag::open()?.unix(LISTEN) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()), // The kernel lacks unix_diag.
+        other => other,
+    }
+}
+
+/// Lists the accepted connections of all Unix sockets.
+pub fn unix_clients() -> io::Result<Vec<UnixSocket>> {
+    SockDiag::open()?.unix(ESTABLISHED)
 }
 
 /// Lists all listeners. UDP sockets on ephemeral ports are left out, because a sender need not read its socket.
@@ -102,7 +128,11 @@ pub fn clients(listeners: &[&Listener]) -> io::Result<Vec<Client>> {
     let clients = entries.iter().map(|entry| Client {
         local: entry.local(),
         id: entry.cookie(),
-        transferred: entry.has_inode().then(|| entry.transferred().unwrap_or(0)),
+        accepted: entry.has_inode().then(|| Connection {
+            read: entry.read().unwrap_or(0),
+            written: entry.written().unwrap_or(0),
+            is_closed: entry.is_in(CLOSE_WAIT),
+        }),
     });
     Ok(clients.collect())
 }
@@ -114,6 +144,27 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     #[test]
+    fn a_unix_client_is_queued_until_it_is_accepted() {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
+
+        let name = format!("hotspare-queues-{}", std::process::id());
+        let address = SocketAddr::from_abstract_name(&name).unwrap();
+        let server = UnixListener::bind_addr(&address).unwrap();
+        let is_ours = |it: &UnixSocket| it.name.ends_with(name.as_bytes());
+        let counts = || {
+            let listener = unix_listeners().unwrap().into_iter().find(is_ours);
+            let clients = unix_clients().unwrap().into_iter().filter(is_ours);
+            (listener.unwrap().queued, clients.count())
+        };
+
+        let _client = UnixStream::connect_addr(&address).unwrap();
+        assert_eq!(counts(), (1, 0));
+        let _accepted = server.accept().unwrap();
+        assert_eq!(counts(), (0, 1));
+    }
+
+    #[test]
     fn only_what_the_server_does_counts_as_transferred() {
         let server = TcpListener::bind("127.77.0.9:0").unwrap();
         let local = server.local_addr().unwrap();
@@ -122,7 +173,7 @@ mod tests {
             let mut found: Vec<_> = all
                 .iter()
                 .filter(|it| it.local == local)
-                .map(|it| it.transferred)
+                .map(|it| it.accepted.map(|it| it.read + it.written))
                 .collect();
             found.sort_unstable();
             found

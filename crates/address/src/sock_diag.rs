@@ -17,10 +17,17 @@ const ACK: u16 = 4;
 const DUMP: u16 = 0x300;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+const AF_UNIX: u8 = 1;
 const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 const INET_DIAG_INFO: u16 = 2;
 const INET_DIAG_CGROUP_ID: u16 = 21;
+const UNIX_DIAG_NAME: u16 = 0;
+const UNIX_DIAG_RQLEN: u16 = 4;
+/// `UDIAG_SHOW_NAME` and `UDIAG_SHOW_RQLEN`.
+const UNIX_SHOW: u32 = 0x11;
+/// Size of `struct unix_diag_msg`.
+const UNIX_REPLY_LEN: usize = 16;
 /// Size of `struct nlmsghdr`, which precedes `inet_diag_req`, `inet_diag_req_v2` or `inet_diag_msg`.
 const HEADER: usize = 16;
 /// Size of `struct inet_diag_msg`, which the attributes follow.
@@ -73,16 +80,22 @@ impl Entry {
     }
 
     pub fn cgroup(&self) -> Option<u64> {
-        self.attribute(INET_DIAG_CGROUP_ID, 0)
+        self.number(INET_DIAG_CGROUP_ID, 0)
     }
 
-    /// Counts the bytes that the process has read and written. What only the kernel does leaves the sum unchanged.
-    pub fn transferred(&self) -> Option<u64> {
-        let written = self.attribute(INET_DIAG_INFO, BYTES_ACKED)? + u64::from(self.send_queue());
-        let read = self
-            .attribute(INET_DIAG_INFO, BYTES_RECEIVED)?
-            .saturating_sub(self.receive_queue().into());
-        Some(written + read)
+    pub fn is_in(&self, states: u32) -> bool {
+        states >> self.0[1] & 1 == 1
+    }
+
+    /// Counts the bytes that the process has written. What only the kernel does leaves the number unchanged.
+    pub fn written(&self) -> Option<u64> {
+        Some(self.number(INET_DIAG_INFO, BYTES_ACKED)? + u64::from(self.send_queue()))
+    }
+
+    /// Counts the bytes that the process has read.
+    pub fn read(&self) -> Option<u64> {
+        let received = self.number(INET_DIAG_INFO, BYTES_RECEIVED)?;
+        Some(received.saturating_sub(self.receive_queue().into()))
     }
 
     fn word(&self, offset: usize) -> u32 {
@@ -90,16 +103,40 @@ impl Entry {
     }
 
     /// Reads the number at `offset` in the attribute of this `kind`.
-    fn attribute(&self, kind: u16, offset: usize) -> Option<u64> {
-        let mut rest = &self.0[REPLY_LEN..];
-        loop {
-            let length = usize::from(u16::from_ne_bytes(*rest.first_chunk()?));
-            let value = rest.get(4..length)?;
-            if rest[2..4] == kind.to_ne_bytes() {
-                return Some(u64::from_ne_bytes(*value.get(offset..)?.first_chunk()?));
-            }
-            rest = rest.get(length.next_multiple_of(4)..)?;
+    fn number(&self, kind: u16, offset: usize) -> Option<u64> {
+        let value = attribute(&self.0[REPLY_LEN..], kind)?;
+        Some(u64::from_ne_bytes(*value.get(offset..)?.first_chunk()?))
+    }
+}
+
+fn attribute(mut rest: &[u8], kind: u16) -> Option<&[u8]> {
+    loop {
+        let length = usize::from(u16::from_ne_bytes(*rest.first_chunk()?));
+        let value = rest.get(4..length)?;
+        if rest[2..4] == kind.to_ne_bytes() {
+            return Some(value);
         }
+        rest = rest.get(length.next_multiple_of(4)..)?;
+    }
+}
+
+/// A Unix socket with a name. An accepted connection has that of its listener.
+#[derive(Clone, Debug)]
+pub struct UnixSocket {
+    pub inode: u32,
+    pub name: Vec<u8>,
+    /// The length of a listener's accept queue.
+    pub queued: u32,
+}
+
+impl UnixSocket {
+    fn decode(body: &[u8]) -> Option<Self> {
+        let rest = body.get(UNIX_REPLY_LEN..)?;
+        Some(Self {
+            inode: u32::from_ne_bytes(*body[4..].first_chunk()?),
+            name: attribute(rest, UNIX_DIAG_NAME)?.to_vec(),
+            queued: u32::from_ne_bytes(*attribute(rest, UNIX_DIAG_RQLEN)?.first_chunk()?),
+        })
     }
 }
 
@@ -114,7 +151,7 @@ impl SockDiag {
         Ok(SockDiag(socket))
     }
 
-    /// Lists the TCP sockets that `select` accepts. [`Entry::transferred`] needs `with_counters`.
+    /// Lists the TCP sockets that `select` accepts. [`Entry::read`] and [`Entry::written`] need `with_counters`.
     pub fn tcp(
         &self,
         states: u32,
@@ -135,6 +172,23 @@ impl SockDiag {
                 &select,
             )?);
         }
+        Ok(found)
+    }
+
+    pub fn unix(&self, states: u32) -> io::Result<Vec<UnixSocket>> {
+        // `struct unix_diag_req` begins like the request for the other families.
+        let mut body = selector(AF_UNIX, 0, states);
+        body[12..16].copy_from_slice(&UNIX_SHOW.to_ne_bytes());
+        self.0.send(&request(SOCK_DIAG_BY_FAMILY, DUMP, &body), 0)?;
+
+        let mut found = Vec::new();
+        read(&self.0, |kind, body| match kind {
+            NLMSG_DONE | NLMSG_ERROR => decode_ack(body).map(|()| true),
+            _ => {
+                found.extend(UnixSocket::decode(body).filter(|it| it.inode != 0));
+                Ok(false)
+            }
+        })?;
         Ok(found)
     }
 

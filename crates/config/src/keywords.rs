@@ -15,6 +15,7 @@ pub const ALL: &[&str] = &[
     "backing",
     "bind",
     "boot-grace",
+    "busy-timeout",
     "candidates",
     "cluster",
     "count",

@@ -200,6 +200,8 @@ pub struct Group {
     pub health_moves: bool,
     /// Whether a hung server counts as a failure. Otherwise it only causes a warning, as it does without `on-hang`.
     pub fails_over_on_hang: Option<bool>,
+    /// How long a server that has clients may go without progress.
+    pub busy_timeout: Duration,
     pub boot_grace: Duration,
     pub hold_down: Duration,
     /// The maximum number of automatic takeovers per node and hour. Zero means unlimited.

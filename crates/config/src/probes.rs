@@ -1,4 +1,4 @@
-//! Validation and defaults for `probe`, `check` and `uplink`.
+//! Validation and defaults for `probe`, `check`, `uplink` and `busy-timeout`.
 
 use crate::fields::{Spanned, command_line, reject_in_lock, report};
 use crate::problem::{Problem, suggest};
@@ -12,6 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const FALL: u32 = 3;
 /// The range of intervals and timeouts. Shorter ones cause load, and longer ones detect nothing in time.
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(3600);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(300);
 const KINDS: [&str; 3] = ["http", "tcp", "exec"];
 const UPLINK_KINDS: [&str; 4] = ["ping", "tcp", "http", "exec"];
 
@@ -24,6 +25,14 @@ pub fn probes(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
         .iter()
         .filter_map(|probe| parse_probe(probe, &KINDS, problems))
         .collect()
+}
+
+pub fn busy_timeout(group: &RawGroup, problems: &mut Vec<Problem>) -> Duration {
+    let range = Duration::from_secs(20)..=Duration::MAX;
+    let given = group.busy_timeout.as_ref();
+    given
+        .and_then(|it| it.check_range("busy-timeout", range, "use at least \"20s\"", problems))
+        .unwrap_or(BUSY_TIMEOUT)
 }
 
 pub fn checks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {

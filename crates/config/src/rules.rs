@@ -542,6 +542,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         health_moves,
         fails_over_on_hang: (group.on_hang.as_ref())
             .map(|choice| parse_choice("on-hang", Some(choice), ["warn", "failover"], problems)),
+        busy_timeout: crate::probes::busy_timeout(group, problems),
         boot_grace: group
             .boot_grace
             .as_ref()

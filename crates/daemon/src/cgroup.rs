@@ -38,6 +38,16 @@ pub fn populated(directory: &Path) -> bool {
         .is_ok_and(|events| events.contains("populated 1"))
 }
 
+/// Lists the processes of a cgroup and of its descendants.
+#[must_use]
+pub fn processes(directory: &Path) -> Vec<u32> {
+    let own = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let below = children.flat_map(|child| processes(&child.path()));
+    own.lines().flat_map(str::parse).chain(below).collect()
+}
+
 /// Whether the gate unit has a running process. A file lock would not do, because any user who can read the file could
 /// hold it.
 #[must_use]

@@ -33,6 +33,12 @@ pub fn status(status: &str) {
     let _ = sd_notify::notify(&[NotifyState::Status(&truncate(status))]);
 }
 
+/// Sets the status line and `StatusErrno=`.
+pub fn result(errno: i32, status: &str) {
+    let errno = NotifyState::Errno(errno.unsigned_abs());
+    let _ = sd_notify::notify(&[errno, NotifyState::Status(&truncate(status))]);
+}
+
 /// Asks systemd to wait at least `span` longer for the start or stop in progress.
 pub fn extend_timeout(span: std::time::Duration) {
     let _ = sd_notify::notify(&[NotifyState::Custom(&format!(

@@ -84,11 +84,35 @@ pub enum RecoveryAction {
     Kill,
     /// Repeat its unfinished stop commands on a standby.
     FinishStop,
+    /// Write its [`OpenSockets`], because clients wait on the Unix socket with this inode.
+    ListSockets {
+        wanted: u32,
+    },
     /// Start a failed unit again, with what has stopped because of it. It may never have run, so the time of its
     /// failure on the boot clock takes the place of the invocation.
     Revive {
         failed_at: u64,
     },
+}
+
+/// The sockets of a service, by inode. Only root can find the owner of a Unix socket.
+#[derive(Serialize, Deserialize)]
+pub struct OpenSockets {
+    pub invocation: String,
+    pub wanted: u32,
+    pub inodes: Vec<u32>,
+}
+
+impl OpenSockets {
+    #[must_use]
+    pub fn file(unit: &str) -> PathBuf {
+        crate::gate_files::file(unit, "sockets")
+    }
+
+    #[must_use]
+    pub fn read(unit: &str) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(Self::file(unit)).ok()?).ok()
+    }
 }
 
 /// A request that applies to one invocation of a service, so that it is harmless if it is late or repeated.

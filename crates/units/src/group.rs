@@ -344,11 +344,7 @@ fn member_drop_in(group: &UnitNames, unit: &str, kind: MemberKind, earlier: &[St
         .ignore_isolate();
 
     match UnitName::parse(unit).kind {
-        // With RestartMode=direct, OnFailure= is not triggered as long as Restart= recovers the service.
-        "service" => file
-            .section("Service")
-            .in_slice(group)
-            .each("RestartMode", is_essential.then_some("direct")),
+        "service" => file.section("Service").in_slice(group),
         // By default a target is ordered after the units in its PartOf=, which would form a cycle here.
         "target" if !is_essential => file.set("Before", group.primary()),
         // By default these precede basic.target, which the gate follows. systemd would break that cycle at shutdown

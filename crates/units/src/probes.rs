@@ -8,7 +8,7 @@ use hotspare_config::{Probe, ProbeKind};
 /// Adds the group's probes, which start after its `services`, and its checks to `files`.
 pub fn render(group: &UnitNames, services: &[String], files: &mut Files) {
     for (n, probe) in group.probes.iter().enumerate() {
-        files.insert(group.probe_unit(n), probe_unit(group, n, probe, services));
+        files.insert(group.probe_unit(n), probe_unit(group, probe, services));
     }
     for (n, uplink) in group.uplinks.iter().enumerate() {
         files.insert(group.uplink_unit(n), uplink_unit(group, uplink));
@@ -18,8 +18,9 @@ pub fn render(group: &UnitNames, services: &[String], files: &mut Files) {
     }
 }
 
-/// Renders a service probe. It runs as a dynamic user unless one is configured. Its failure is a failure of the group.
-fn probe_unit(group: &UnitNames, n: usize, probe: &Probe, services: &[String]) -> UnitFile {
+/// Renders a service probe. It runs as a dynamic user unless one is configured. It is active while it passes, and
+/// otherwise keeps trying. The lease client decides what follows.
+fn probe_unit(group: &UnitNames, probe: &Probe, services: &[String]) -> UnitFile {
     let (target, arguments) = probe_arguments(group, probe);
     new_unit(
         "Checks that the service responds",
@@ -29,7 +30,7 @@ fn probe_unit(group: &UnitNames, n: usize, probe: &Probe, services: &[String]) -
     .skip_in_maintenance(group)
     .assert_open(group)
     .behind_gate(group, &[services.join(" ")])
-    .essential(group, &group.probe_unit(n))
+    .no_start_limit()
     .ignore_isolate()
     .service("notify")
     .in_slice(group)
@@ -37,8 +38,9 @@ fn probe_unit(group: &UnitNames, n: usize, probe: &Probe, services: &[String]) -
     .and(arguments)
     .each("User", probe.user.as_deref().map(value))
     .each("DynamicUser", probe.user.is_none().then_some("yes"))
-    .timeouts(90, 5)
-    .set("Restart", "on-success")
+    .timeouts("infinity", 5)
+    .restart("always", "100ms")
+    .back_off(1)
     .no_core()
 }
 

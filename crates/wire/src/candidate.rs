@@ -14,6 +14,7 @@ const UNITS_TEXT_MAX: usize = 120;
 const USERS_MAX: usize = 8;
 const USER_NAME_MAX: usize = 32;
 const REASONS_MAX: usize = 12;
+const FAULTY_UNITS_MAX: usize = 8;
 
 /// A candidate's problems, and the facts that standbys compare with the primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub struct CandidateReport {
     /// The sender's replica unit has had an in-sync set (U10), or its volumes may have data. Releases without
     /// `settings` do not report the latter.
     pub has_managed_data: bool,
+    /// The hashed names of the units that were faulty when the sender gave up the group.
+    pub faulty_units: Vec<u32>,
 }
 
 impl CandidateReport {
@@ -90,12 +93,21 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
 
-    write_reasons(body, &reasons, tail.0.len() + 2 + size_of::<u64>());
+    let faulty = report.faulty_units.len().min(FAULTY_UNITS_MAX);
+    let reserved = 2 + size_of::<u64>() + faulty * size_of::<u32>();
+    write_reasons(body, &reasons, tail.0.len() + 1 + reserved);
     body.0.extend(tail.0);
     if report.evidence.is_some() {
-        write_reasons(body, &trailing, 1 + size_of::<u64>());
+        write_reasons(body, &trailing, reserved);
         body.bool(report.has_managed_data);
         report.settings.iter().for_each(|digest| body.u64(*digest));
+
+        let faulty = faulty.min(BODY_MAX.saturating_sub(body.0.len() + 1) / size_of::<u32>());
+        if faulty > 0 && report.settings.is_some() {
+            body.u8(u8::try_from(faulty).expect("bounded"));
+            let units = report.faulty_units[..faulty].iter();
+            body.0.extend(units.flat_map(|unit| unit.to_be_bytes()));
+        }
     }
 }
 
@@ -131,6 +143,11 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
         read_reasons(r, &mut report.reasons)?;
         report.has_managed_data = !r.0.is_empty() && r.bool()?;
         report.settings = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
+    }
+    if !r.0.is_empty() {
+        for _ in 0..r.u8()? {
+            report.faulty_units.push(u32::from_be_bytes(r.take()?));
+        }
     }
     Ok(report)
 }
@@ -171,6 +188,7 @@ mod tests {
             config: 7,
             settings: (count > 0).then_some(8),
             has_managed_data: count > 0,
+            faulty_units: (0..count.into()).collect(),
             primary: true,
             serving: false,
             stopping: Some(text.into()),

@@ -12,7 +12,7 @@ in
     onQuorumLoss = "suspend";
     footprint = "enforce";
     services = [ "nginx.service" ];
-    probes = [ { http = "http://127.0.0.1/"; } ];
+    probes = [ { http = "http://127.0.0.1:8081/"; } ];
     addresses = [
       {
         address = "192.0.2.100/24";
@@ -23,4 +23,5 @@ in
 
   networking.firewall.allowedTCPPorts = [ 80 ];
   services.nginx.enable = isCandidate;
+  services.nginx.appendHttpConfig = "server { listen 127.0.0.1:8081; access_log off; return 204; }";
 }

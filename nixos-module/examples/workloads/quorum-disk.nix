@@ -25,7 +25,7 @@
       onQuorumLoss = "suspend";
       footprint = "enforce";
       services = [ "nginx.service" ];
-      probes = [ { http = "http://127.0.0.1/"; } ];
+      probes = [ { http = "http://127.0.0.1:8081/"; } ];
       addresses = [
         {
           address = "192.0.2.100/24";
@@ -37,4 +37,5 @@
 
   networking.firewall.allowedTCPPorts = [ 80 ];
   services.nginx.enable = true;
+  services.nginx.appendHttpConfig = "server { listen 127.0.0.1:8081; access_log off; return 204; }";
 }

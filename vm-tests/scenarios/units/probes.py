@@ -27,7 +27,7 @@ with subtest("one bad answer moves nothing"):
 
 with subtest("a package stops the service and starts it later: the probe finds nobody, and nothing moves"):
     alpha.succeed("systemctl stop nginx.service")
-    alpha.wait_until_succeeds("journalctl -o cat --no-pager | grep 'failed while a service was manually stopped'")
+    alpha.wait_until_succeeds("(! hotspare status -v) | grep 'cluster-probe-1.service fails.*refused'")
     alpha.succeed("systemctl start nginx.service")
     alpha.wait_until_succeeds("systemctl is-active cluster-probe-1.service")
     assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
@@ -42,10 +42,11 @@ with subtest("the service hangs: the probe notices, the other node leads, and th
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
 
 with subtest("a probe fails on the last candidate, which restarts the service in place"):
+    pid = beta.get_unit_property("nginx.service", "MainPID")
     beta.succeed("touch /run/sick")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT
     beta.succeed("rm /run/sick")
-    beta.wait_until_succeeds("journalctl -o cat -u hotspare-strays | grep 'restarting cluster-probe.*nginx.service'")
+    beta.wait_until_succeeds(f"systemctl show -P MainPID nginx.service | grep -vx -e 0 -e {pid}")
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0] | .role == \"primary\" and .stopped == []'")
 
 with subtest("what the client saw: one node at a time"):

@@ -102,7 +102,7 @@ impl Daemon {
         self.groups
             .values_mut()
             .for_each(|run| run.notice_gate(stamp));
-        self.poll_all(out, |run, _, _| run.supervise());
+        self.poll_all(out, GroupDriver::supervise);
         for group in Vec::from_iter(self.groups.keys().copied()) {
             self.groups
                 .get_mut(&group)

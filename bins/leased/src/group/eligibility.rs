@@ -204,7 +204,7 @@ impl GroupDriver {
         }
 
         reasons.extend(health.monitor.clone());
-        reasons.extend(self.recovery.reason());
+        reasons.extend(self.failure_reason());
         reasons.extend(self.pin_reason(me));
         reasons.extend(self.eligibility.margins.warning());
         reasons.extend(self.footprint.reasons());
@@ -582,6 +582,7 @@ impl GroupDriver {
             has_managed_data: self.replica_unit.has_managed_data()
                 || self.replicas.may_have_data(&self.config),
             uids: self.eligibility.accounts.in_use.clone(),
+            faulty_units: self.recovery.faulty_units(),
             reasons: self.reasons(&status, me),
         };
 

@@ -4,7 +4,7 @@ use hotspare_core::eligibility::Cause;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_wire::CandidateReport;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub struct Peer {
     pub node: NodeId,
@@ -28,7 +28,6 @@ impl Peer {
 #[derive(Default)]
 pub struct PeerReports {
     peers: BTreeMap<NodeId, Peer>,
-    hung_at: Option<Instant>,
 }
 
 impl PeerReports {
@@ -38,9 +37,6 @@ impl PeerReports {
             received,
             report,
         };
-        if peer.reports(Cause::NotServing) {
-            self.hung_at = Some(Instant::now());
-        }
         self.peers.insert(node, peer);
     }
 
@@ -67,8 +63,11 @@ impl PeerReports {
             .max_by_key(|peer| peer.received.boot)
     }
 
-    /// Returns when another node last reported that it was primary but served no clients.
-    pub fn hung_at(&self) -> Option<Instant> {
-        self.hung_at
+    /// Returns the units for which other nodes have given up the group.
+    pub fn faulty_units(&self) -> Vec<u32> {
+        let peers = self.peers.values();
+        peers
+            .flat_map(|it| it.report.faulty_units.clone())
+            .collect()
     }
 }

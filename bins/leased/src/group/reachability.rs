@@ -9,14 +9,15 @@ use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Priority, clock, message_id, record};
 use hotspare_reachability::{HostNetwork, Monitor, PortLoss, Role};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::ops::Range;
+use std::time::{Duration, Instant};
 
 /// The monitor of one group and the outages that have not been logged as over yet.
 pub struct OutageTracker {
     pub monitor: Monitor,
     is_primary: bool,
-    /// The previous primary, and the outage that ended when this node took over.
-    takeover: Option<(NodeId, Duration)>,
+    /// The previous primary, and the outage that this node's takeover ends.
+    takeover: Option<(NodeId, Range<Duration>)>,
     /// Since when this node has been primary but unreachable.
     unreachable_since: Option<Duration>,
     /// When each unit stopped being active on the primary. A crashed unit fails only after its stop commands have run.
@@ -74,8 +75,9 @@ impl GroupDriver {
         let held = (!self.config.is_lock() && self.lease.phase() == PhaseName::Held)
             .then(|| self.lease.status());
         let is_primary = held.is_some_and(|status| status.role_up) && !self.lease.is_suspended();
+        let is_down = self.is_down();
         let role = match is_primary {
-            true if self.stopped().is_empty() => Role::Serving,
+            true if !is_down && self.stopped().is_empty() => Role::Serving,
             true => Role::Incomplete,
             false => Role::Observer,
         };
@@ -88,7 +90,11 @@ impl GroupDriver {
             tracker.takeover = tracker
                 .monitor
                 .last_served()
-                .map(|(node, at)| (node, now.saturating_sub(at)));
+                .map(|(node, at)| (node, at..now));
+        }
+        tracker.takeover.take_if(|_| !is_primary);
+        if let Some((_, outage)) = tracker.takeover.as_mut().filter(|_| is_down) {
+            outage.end = now;
         }
         tracker.monitor.set_role(now, role);
         tracker.monitor.tick(now);
@@ -110,12 +116,17 @@ impl GroupDriver {
                     &fields,
                 );
             }
-            (Some(since), None) if tracker.monitor.is_reached() => {
+            (Some(since), None) if tracker.monitor.is_reached() && !is_down => {
                 tracker.unreachable_since = None;
                 self.log_restored(me, None, now.saturating_sub(since));
             }
             _ => {}
         }
+    }
+
+    /// Returns whether a service is known to be down, although the role may be up.
+    pub(super) fn is_down(&self) -> bool {
+        self.supervisor.is_down(Instant::now()) || self.recovery.failed_units().next().is_some()
     }
 
     /// If a unit, probe, uplink or check has failed, returns the longest time that can have passed since its last success.
@@ -166,6 +177,7 @@ impl GroupDriver {
             .takeover
             .take()
             .filter(|(node, _)| *node == previous)?;
+        let outage = outage.end.saturating_sub(outage.start);
         self.log_restored(me, Some(config.node_name(previous)), outage);
         Some(outage)
     }

@@ -1,6 +1,8 @@
-//! Decides what follows a permanent failure: a handover, or a restart in place if no other node can take over (H9).
+//! Carries out the handover or the restart in place that follows a permanent failure (H9).
 
 use super::GroupDriver;
+use crate::services::policy::Action;
+use crate::services::supervisor::unit_hash;
 use hotspare_config::{Config, Group, Node, is_own_unit};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, restriction};
 use hotspare_core::lease::{BACKOFF_MIN, Event, Input, PeerStatus, PhaseName, Status};
@@ -8,13 +10,15 @@ use hotspare_core::{Timestamp, majority};
 use hotspare_daemon::clock;
 use hotspare_ipc::strays::{Recovery, RecoveryAction};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The delay before the first restart, in which a standby may still announce itself. It doubles up to [`DELAY_MAX`].
 const DELAY_MIN: Duration = Duration::from_secs(2);
 const DELAY_MAX: Duration = Duration::from_secs(16);
 /// After this time, the scans of the units show the result of a restart.
 const SCAN_LAG: Duration = Duration::from_secs(3);
+/// A fault is unrelated to the one that has moved the group once the group has been healthy for this long.
+const CALM_TIME: Duration = Duration::from_secs(600);
 
 /// Units with the times of their failures.
 type FailedUnits = BTreeMap<String, Timestamp>;
@@ -25,6 +29,8 @@ struct PendingFailure {
     units: FailedUnits,
     /// `None` while a handover is still considered.
     restart_at: Option<Timestamp>,
+    /// Maintenance may have caused it, so only another failure can move the group.
+    was_excused: bool,
 }
 
 /// The last failure, and the restarts of the current lease term.
@@ -41,6 +47,8 @@ pub struct FailureTracker {
     last_restart: Option<(Timestamp, Duration)>,
     /// The units of that restart that have not been seen running yet.
     restarting: FailedUnits,
+    /// The units that were faulty when this node gave up the group, and when the group was last seen unhealthy.
+    left_behind: Option<(Vec<u32>, Timestamp)>,
 }
 
 impl FailureTracker {
@@ -81,32 +89,105 @@ impl FailureTracker {
         Some(at.map_or(Duration::ZERO, |at| now.longest_until(at)))
     }
 
-    pub fn reason(&self) -> Option<Reason> {
-        self.last_restart.and(self.failed_units().next())?;
-        let text = "no other node can take over, so it is restarted here".into();
+    pub fn faulty_units(&self) -> Vec<u32> {
+        self.left_behind.clone().unwrap_or_default().0
+    }
+
+    pub fn is_pending(&self, what: &str) -> bool {
+        self.pending
+            .as_ref()
+            .is_some_and(|it| units_in(what).all(|unit| it.units.contains_key(unit)))
+    }
+}
+
+impl GroupDriver {
+    /// Explains why a failed unit does not move the group.
+    pub(super) fn failure_reason(&self) -> Option<Reason> {
+        let unit = self.recovery.failed_units().next()?;
+        let text = if self
+            .recovery
+            .pending
+            .as_ref()
+            .is_some_and(|it| it.was_excused)
+        {
+            format!("{unit} is restarted once the other units run")
+        } else if self.holding()?.suspects(unit) {
+            format!("{unit} also failed on the previous primary, so it is restarted here")
+        } else {
+            self.recovery.last_restart?;
+            "no other node can take over, so it is restarted here".into()
+        };
         Some(Reason {
             cause: Cause::Backoff,
             effect: EligibilityImpact::Warning,
             text,
         })
     }
-}
 
-impl GroupDriver {
-    /// Records that `what` failed permanently. Failures caused by a dead gate do not count.
-    pub fn give_up(&mut self, what: String) -> Option<Input> {
-        let now = clock::now();
-        let units = restartable_units(&self.config, &what);
+    /// Keeps the first failure, and not its consequences.
+    pub(super) fn record_failure(&mut self, what: String) {
         if !self.is_handing_over() {
-            self.supervisor.note_failure(std::time::Instant::now());
+            let now = clock::now();
             self.starts.has_failed(&what, now);
-            self.recovery.last_failure = what; // keep the first failure, not its consequences
+            self.recovery.last_failure = what;
             self.recovery.failed_at = Some(now);
         }
-        let Some(units) = units.filter(|_| self.may_restart() && !self.has_successor_since(now))
-        else {
-            return self.gate_gone().is_none().then_some(Input::GiveUp);
-        };
+    }
+
+    /// Gives up the role, and tells the successor which units were faulty. Failures caused by a dead gate do not count.
+    pub(super) fn hand_over(&mut self) -> Option<Input> {
+        if self.may_restart() && !self.is_handing_over() {
+            let others = self
+                .supervisor
+                .faulty_units()
+                .chain(self.recovery.failed_units());
+            let units = units_in(&self.recovery.last_failure).chain(others.map(String::as_str));
+            self.recovery.left_behind = Some((units.map(unit_hash).collect(), clock::now()));
+            self.supervisor.limit_stops(Instant::now());
+        }
+        self.gate_gone().is_none().then_some(Input::GiveUp)
+    }
+
+    /// Forgets the fault for which this node has left, once the group is back or has been healthy elsewhere.
+    fn expire_left_behind(&mut self, now: Timestamp) {
+        let is_back = self.lease.phase() == PhaseName::Held && !self.is_handing_over();
+        let is_healthy = self.peers.primary().is_some_and(|peer| {
+            peer.is_serving()
+                && !peer.reports(Cause::NotServing)
+                && !peer.reports(Cause::ServiceFault)
+        });
+        self.recovery.left_behind.take_if(|(_, unhealthy_at)| {
+            if !is_healthy {
+                *unhealthy_at = now;
+            }
+            is_back || now.any_past(unhealthy_at.plus(CALM_TIME))
+        });
+    }
+
+    /// Returns the strongest action that the policy has for one of the failed `units`.
+    fn judge<'a>(
+        &self,
+        units: impl Iterator<Item = &'a String>,
+        failure: Timestamp,
+    ) -> Option<Action> {
+        let mut holding = self.holding().filter(|_| self.may_restart())?;
+        holding.has_successor = self.has_successor_since(Some(failure));
+        units
+            .map(|unit| {
+                self.supervisor
+                    .judge_failure(unit, &holding, Instant::now())
+            })
+            .max()
+    }
+
+    /// Records that `what` failed permanently.
+    pub fn give_up(&mut self, what: String) -> Option<Input> {
+        let now = clock::now();
+        let units = restartable_units(&self.config, &what).unwrap_or_default();
+        self.record_failure(what);
+        if matches!(self.judge(units.iter(), now), None | Some(Action::Move)) {
+            return self.hand_over();
+        }
 
         self.recovery
             .restarting
@@ -115,6 +196,7 @@ impl GroupDriver {
             since: now,
             units: FailedUnits::new(),
             restart_at: None,
+            was_excused: false,
         };
         self.recovery
             .pending
@@ -126,15 +208,23 @@ impl GroupDriver {
 
     /// Hands a pending failure to a successor that has appeared, or orders the restart when it is due.
     pub fn recover(&mut self, config: &Config, me: &Node, now: Timestamp) -> Option<Input> {
+        self.expire_left_behind(now);
         self.forget_recovered(now);
         let mut pending = self
             .recovery
             .pending
             .take()
             .filter(|_| self.may_restart())?;
-        if pending.restart_at.is_none() {
-            if self.has_successor_since(pending.since) {
-                return Some(Input::GiveUp);
+        let action = self.judge(pending.units.keys(), pending.since)?;
+        if action == Action::Wait {
+            pending.was_excused = true;
+            pending.restart_at = None;
+        } else if pending.was_excused {
+            pending.restart_at = Some(now);
+            self.recovery.last_restart = Some((now, DELAY_MIN));
+        } else if pending.restart_at.is_none() {
+            if action == Action::Move {
+                return self.hand_over();
             }
             if now.any_past(self.decision_time(pending.since)) {
                 pending.restart_at = Some(self.schedule_restart(config, me, pending.since));
@@ -217,13 +307,14 @@ impl GroupDriver {
     }
 
     /// Returns whether another node would acquire the lease if this one gave it up after the `failure`.
-    fn has_successor_since(&self, failure: Timestamp) -> bool {
+    pub(super) fn has_successor_since(&self, failure: Option<Timestamp>) -> bool {
         let status = self.lease.status();
         let has_majority =
             status.voters.iter().filter(|it| it.answering).count() >= majority(status.voters.len());
         // A manual pair cannot regain the lease, so its standby must have outlived the failure.
         let is_alive = |peer: &&PeerStatus| {
-            !self.recovery.is_manual_pair || self.peers.has_reported_since(peer.node, failure)
+            !self.recovery.is_manual_pair
+                || failure.is_none_or(|at| self.peers.has_reported_since(peer.node, at))
         };
         has_majority
             && !status.paused
@@ -247,17 +338,20 @@ impl GroupDriver {
         is_heard && (is_last_resort || super::status::is_peer_ready(status, peer))
     }
 
+    pub(super) fn log_no_successor(&mut self, config: &Config, me: &Node, what: String) {
+        self.recovery.last_failure = what;
+        let epoch = self.lease.status().epoch;
+        self.log(config, me, Event::NoSuccessor { epoch });
+    }
+
     /// Returns the time of the restart, and logs the first failure of a series.
     fn schedule_restart(&mut self, config: &Config, me: &Node, failure: Timestamp) -> Timestamp {
         let recent = self
             .recovery
             .last_restart
             .filter(|(at, _)| !failure.any_past(at.plus(BACKOFF_MIN)));
-        if recent.is_none() {
-            let event = Event::NoSuccessor {
-                epoch: self.lease.status().epoch,
-            };
-            self.log(config, me, event);
+        if recent.is_none() && !self.has_successor_since(Some(failure)) {
+            self.log_no_successor(config, me, self.recovery.last_failure.clone());
         }
 
         let delay = recent.map_or(DELAY_MIN, |(_, delay)| DELAY_MAX.min(delay * 2));
@@ -266,15 +360,15 @@ impl GroupDriver {
     }
 }
 
-/// Returns the units in a report such as "a.service, b.service (signal)", unless one of them provides the group's
-/// data. Storage and replicas are promoted once in each lease term, so they need a new one.
+/// Returns the units in a report such as "a.service, b.service (signal)".
+fn units_in(what: &str) -> impl Iterator<Item = &str> {
+    what.split_once(" (").map_or(what, |it| it.0).split(", ")
+}
+
+/// Returns the units in a report, unless one of them provides the group's data. Storage and replicas are promoted once
+/// in each lease term, so they need a new one.
 fn restartable_units(group: &Group, what: &str) -> Option<Vec<String>> {
-    let units: Vec<String> = what
-        .split(" (")
-        .next()?
-        .split(", ")
-        .map(str::to_owned)
-        .collect();
+    let units = Vec::from_iter(units_in(what).map(str::to_owned));
     let is_restartable = |unit: &String| {
         let is_data = group.data_units().contains(unit)
             || group.replica.as_ref().is_some_and(|it| it.unit == *unit);

@@ -80,7 +80,12 @@ impl GroupDriver {
         let status = self.lease.status();
         let condition = self.condition(&status, me);
         if is_primary(condition) {
-            self.record_primary(config, me, now, status.epoch, history);
+            let is_recorded = self.reported.recorded_epoch == Some(status.epoch);
+            if is_recorded || !self.is_down() && !self.supervisor.is_on_probation() {
+                self.record_primary(config, me, now, status.epoch, history);
+            } else {
+                self.reported.moved = None;
+            }
         } else if let Some((silent, node)) = status
             .peers
             .iter()

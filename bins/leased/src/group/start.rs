@@ -38,6 +38,8 @@ pub struct StartTracker {
     here: Option<StartProgress>,
     /// When the role came up; `None` if that was before this daemon started.
     up: Option<Timestamp>,
+    /// When a service was last seen down, whatever systemd reports for the role.
+    down_at: Option<Timestamp>,
     waiting: Vec<StartWaiter>,
 }
 
@@ -60,6 +62,12 @@ impl StartTracker {
 
     pub fn is_up(&mut self, now: Timestamp) {
         self.up.get_or_insert(now);
+    }
+
+    /// Keeps the start from succeeding while a service is down.
+    pub fn set_down(&mut self, is_down: bool, now: Timestamp) {
+        self.settle(now);
+        self.down_at = is_down.then_some(now).or(self.down_at);
     }
 
     /// Records that `what` failed permanently.
@@ -99,7 +107,10 @@ impl StartTracker {
     fn settle(&mut self, now: Timestamp) {
         let settled = self
             .up
-            .is_some_and(|up| now.longest_since(up) >= SETTLE_TIME);
+            .is_some_and(|up| now.longest_since(up) >= SETTLE_TIME)
+            && self
+                .down_at
+                .is_none_or(|at| now.longest_since(at) >= SETTLE_TIME * 2);
         if let Some(start) = self
             .here
             .as_mut()

@@ -1,37 +1,50 @@
 //! Connects the supervisor of the group's services to the lease.
 
 use super::GroupDriver;
-use crate::services::supervisor::Holding;
+use crate::services::supervisor::{Decision, Holding};
+use hotspare_config::{Config, Node};
 use hotspare_core::lease::{Input, PhaseName};
+use hotspare_daemon::clock;
 use std::time::Instant;
 
 impl GroupDriver {
     /// Returns the input that gives up the role for a failed service, or that publishes a changed finding.
-    pub fn supervise(&mut self) -> Option<Input> {
+    pub fn supervise(&mut self, config: &Config, me: &Node) -> Option<Input> {
+        let now = Instant::now();
         let reported = self.supervisor.reasons().to_vec();
-        match self.supervisor.poll(self.holding(), Instant::now()) {
-            Some(failure) => self.give_up(failure),
-            None => (reported != self.supervisor.reasons()).then_some(Input::Tick),
-        }
+        let decision = self.supervisor.poll(self.holding(), now);
+        self.starts
+            .set_down(self.supervisor.is_down(now), clock::now());
+
+        let input = match decision {
+            // A manual pair must first hear from its standby again.
+            Some(Decision::Move(what)) if config.is_manual_pair() => self.give_up(what),
+            Some(Decision::Move(what)) => {
+                self.record_failure(what);
+                self.hand_over()
+            }
+            Some(Decision::NoSuccessor(what)) => {
+                self.log_no_successor(config, me, what);
+                None
+            }
+            Some(Decision::Failed(what)) if !self.recovery.is_pending(&what) => self.give_up(what),
+            _ => None,
+        };
+        input.or((reported != self.supervisor.reasons()).then_some(Input::Tick))
     }
 
-    fn holding(&self) -> Option<Holding> {
+    pub(super) fn holding(&self) -> Option<Holding> {
         if self.config.is_lock()
             || !matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding)
         {
             return None;
         }
-        let status = self.lease.status();
         Some(Holding {
             epoch: self.lease_term?.value.epoch,
             is_stopping: self.is_handing_over(),
             is_paused: self.leaves_failures_to_operator(),
-            has_successor: !status.paused
-                && status
-                    .peers
-                    .iter()
-                    .any(|peer| self.would_bid(&status, peer)),
-            peer_hung_at: self.peers.hung_at(),
+            has_successor: self.has_successor_since(None),
+            suspects: self.peers.faulty_units(),
         })
     }
 }

@@ -10,14 +10,18 @@ use hotspare_bus::Unit;
 use hotspare_config::is_own_unit;
 use hotspare_daemon::cgroup;
 use hotspare_os::invocation::LastInvocation;
+use nix::errno::Errno;
+use nix::time::ClockId;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use zbus::{OwnedVariant, Proxy};
 
 pub const UNIT_INTERFACE: &str = "org.freedesktop.systemd1.Unit";
+/// The time to begin serving for an active unit whose start command has no timeout.
+const UNLIMITED_START: Duration = Duration::from_secs(300);
 
 pub type PropertiesChanged = (String, HashMap<String, OwnedVariant>, Vec<String>);
 
@@ -57,17 +61,29 @@ fn is_intended_exit(properties: &Unit, last: &LastInvocation, came_up: bool) -> 
 fn is_described(key: &str) -> bool {
     const KEYS: &str = "ExecMainPID ExecMainStatus Id InvocationID MainPID NotifyAccess \
         RemainAfterExit RestartForceExitStatus Result RuntimeMaxUSec Slice SubState \
-        TimeoutStartUSec TriggeredBy Type";
+        TimeoutStartUSec TriggeredBy Type BindsTo NRestarts OnFailure PartOf Requires \
+        StatusErrno StatusText";
     key.ends_with("TimestampMonotonic") || KEYS.split(' ').any(|it| it == key)
 }
 
-fn describe(properties: &Unit, sockets: &[SocketAddr]) -> Service {
+/// Converts one of systemd's monotonic timestamps.
+fn instant(micros: u64) -> Option<Instant> {
+    let now = Duration::from(
+        ClockId::CLOCK_MONOTONIC
+            .now()
+            .expect("Linux has this clock"),
+    );
+    (micros > 0).then(|| Instant::now() - now.saturating_sub(Duration::from_micros(micros)))
+}
+
+/// Returns the state that follows `before`.
+fn describe(properties: &Unit, before: &Service) -> Service {
     let unit: String = properties.value("Id");
     let state = properties.get("SubState");
     let phase = match state {
         "running" => Phase::Running,
         "exited" => Phase::Exited,
-        "auto-restart" | "auto-restart-queued" => Phase::AwaitingRestart,
+        _ if state.contains("auto-restart") => Phase::AwaitingRestart,
         "dead" | "failed" => Phase::Stopped,
         _ => Phase::InTransition,
     };
@@ -84,6 +100,14 @@ fn describe(properties: &Unit, sockets: &[SocketAddr]) -> Service {
     let has_ended =
         phase == Phase::AwaitingRestart || state == "failed" && is_triggered && !last.was_stopped();
     let is_clean = is_intended_exit(properties, &last, came_up);
+    let has_failed = state == "failed" && !last.was_stopped();
+    let handlers = properties.list(&["OnFailure"]);
+    let is_essential = handlers.iter().any(|it| it.starts_with("hotspare-giveup@"));
+    let has_exited = !properties.flag("RemainAfterExit") && (1..=last.left).contains(&last.exited);
+    // An unlisted service may exit when it is idle or done.
+    let has_finished = !before.is_listed && (is_triggered || has_exited);
+    let is_waited_for = !matches!(properties.get("Type"), "simple" | "exec");
+    let errno = properties.value("StatusErrno");
 
     Service {
         invocation: properties.invocation_id(),
@@ -93,9 +117,30 @@ fn describe(properties: &Unit, sockets: &[SocketAddr]) -> Service {
         remains_active: properties.value("RemainAfterExit"),
         main_pid: properties.value("MainPID"),
         cgroup: cgroup::slice_directory(properties.get("Slice")).join(&unit),
-        sockets: sockets.to_vec(),
-        active_since: Duration::from_micros(last.entered),
-        start_timeout: Duration::from_micros(properties.value("TimeoutStartUSec")),
+        sockets: before.sockets.clone(),
+        is_listed: before.is_listed,
+        entered: instant(last.entered),
+        left: instant(last.left),
+        start_timeout: properties
+            .duration("TimeoutStartUSec")
+            .unwrap_or(if is_waited_for {
+                UNLIMITED_START
+            } else {
+                Duration::MAX
+            }),
+        is_recurring: if has_ended {
+            is_clean
+        } else {
+            before.is_recurring
+        } && properties.value::<u32>("NRestarts") > 0,
+        was_stopped: phase == Phase::Stopped
+            && !has_failed
+            && !has_finished
+            && last.left > last.began,
+        has_exited,
+        failure: (has_failed && is_essential).then(|| last.result.clone()),
+        needs: properties.list(&["Requires", "BindsTo", "PartOf"]),
+        error: (errno != 0).then(|| (Errno::from_raw(errno), properties.value("StatusText"))),
         unit,
     }
 }
@@ -105,7 +150,7 @@ pub async fn query(manager: &Manager, unit: &str) -> Outcome<Unit> {
     read(&proxy(manager, unit).await?).await
 }
 
-/// Finds the listed services and the members that the listed units need. The last listed one comes first. Jobs
+/// Finds the probes, the listed services and the members that they need. The last listed one comes first. Jobs
 /// and mere dependents are left out.
 async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<Service>> {
     let mut members: BTreeSet<String> = super::strays::dependencies(manager, group)
@@ -117,7 +162,8 @@ async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<S
         .iter()
         .chain(group.config.replica.as_ref().map(|replica| &replica.unit))
         .filter(|unit| !is_own_unit(unit));
-    let mut pending: Vec<String> = listed.cloned().collect();
+    let probes = (0..group.config.probes.len()).map(|n| group.config.probe_unit(n));
+    let mut pending: Vec<String> = listed.cloned().chain(probes).collect();
     let mut services = Vec::new();
 
     while let Some(unit) = pending.pop() {
@@ -136,10 +182,12 @@ async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<S
 
         let is_job = properties.get("Type") == "oneshot" && !properties.flag("RemainAfterExit");
         if unit.ends_with(".service") && !is_job {
-            services.push(describe(
-                &properties,
-                &activation_sockets(manager, &properties).await?,
-            ));
+            let fixed = Service {
+                sockets: activation_sockets(manager, &properties).await?,
+                is_listed: group.units.contains(&unit),
+                ..Service::default()
+            };
+            services.push(describe(&properties, &fixed));
         }
     }
     Ok(services)
@@ -161,21 +209,23 @@ async fn activation_sockets(manager: &Manager, service: &Unit) -> Outcome<Vec<So
 /// Sends each state of one service. It must never wait for the receiver, because unread signals block the connection.
 async fn follow_service(
     manager: Manager,
-    service: Service,
+    mut service: Service,
     states: UnboundedSender<Service>,
 ) -> Outcome {
     let proxy = proxy(&manager, &service.unit).await?;
     let mut signals = proxy.receive_signal("PropertiesChanged").await?;
     let mut properties = read(&proxy).await?;
     properties.0.retain(|key, _| is_described(key));
-    let _ = states.send(describe(&properties, &service.sockets));
+    service = describe(&properties, &service);
+    let _ = states.send(service.clone());
 
     while let Some(signal) = signals.next().await {
         let (interface, changed, _): PropertiesChanged = signal.body().deserialize()?;
         properties.0.extend(changed);
         // systemd signals the service's interface first, so the state is consistent only now.
         if interface == UNIT_INTERFACE {
-            let _ = states.send(describe(&properties, &service.sockets));
+            service = describe(&properties, &service);
+            let _ = states.send(service.clone());
         }
     }
     Ok(())

@@ -1,9 +1,10 @@
 //! Samples the sockets and cgroups of the services that run on this node.
 
+use super::unix_sockets::{Ownership, UnixListeners};
 use super::{Outcome, Watched};
 use crate::events::GroupEvent;
 use crate::services::progress::{Progress, SCAN_INTERVAL, Sample};
-use crate::services::state::{Phase, Service, Stall};
+use crate::services::state::{Phase, ScanRequest, Service, Stall, Symptom};
 use hotspare_address::queues::{self, Listener, Port};
 use hotspare_daemon::cgroup;
 use hotspare_os::{files, paths};
@@ -14,12 +15,17 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use tokio::sync::watch;
 
-/// Observes a service that runs in `cgroups`. Listing closed connections is costly under load, so it is optional.
+/// Limits the cost of a scan for a server with a process for each client.
+const PROCESSES_MAX: usize = 256;
+
+/// Observes a service that runs in `cgroups`.
 fn sample(
     service: &Service,
     cgroups: &[PathBuf],
     listeners: &[Listener],
-    with_closed: bool,
+    unix: &UnixListeners,
+    scanned: &ScannedService,
+    has_failing_probe: bool,
 ) -> io::Result<Sample> {
     let ids: BTreeSet<u64> = cgroups
         .iter()
@@ -31,7 +37,8 @@ fn sample(
     let listeners: Vec<&Listener> = listeners.iter().filter(is_own).collect();
 
     let mut sample = Sample {
-        age: service.age(),
+        age: service.age(Instant::now()),
+        has_failing_probe,
         has_processes: service.phase == Phase::Running
             || cgroups.iter().any(|it| cgroup::populated(it)),
         ..Sample::default()
@@ -39,7 +46,8 @@ fn sample(
     for listener in &listeners {
         sample.ports.entry(listener.port).or_default().length += listener.queued as usize;
     }
-    if listeners.iter().all(|listener| listener.queued == 0) {
+    scanned.sockets.sample(unix, &mut sample)?;
+    if !sample.needs_clients() {
         return Ok(sample);
     }
 
@@ -50,20 +58,38 @@ fn sample(
             .or_default();
         queue
             .accepted
-            .extend(client.transferred.map(|bytes| (client.id, bytes)));
+            .extend(client.accepted.map(|it| (client.id, it)));
         queue
             .waiting
-            .extend(client.transferred.is_none().then_some(client.id));
+            .extend(client.accepted.is_none().then_some(client.id));
     }
-    if with_closed {
+    // Listing closed connections is costly under load.
+    if has_failing_probe || scanned.progress.is_waiting(Instant::now()) {
         sample.last_close = queues::last_close(&listeners)?;
     }
     sample.cpu_time = cgroups
         .iter()
         .filter_map(|directory| cpu_time(directory))
         .sum();
-    let status = files::read_or_empty(format!("/proc/{}/status", service.main_pid));
-    sample.is_suspended = status.to_lowercase().contains("\nstate:\tt");
+    let network = |process: &str| {
+        Some(
+            std::fs::metadata(format!("/proc/{process}/net/dev"))
+                .ok()?
+                .ino(),
+        )
+    };
+    let own_network = network("self");
+    for pid in cgroups
+        .iter()
+        .flat_map(|it| cgroup::processes(it))
+        .take(PROCESSES_MAX)
+    {
+        let status = files::read_or_empty(format!("/proc/{pid}/status"));
+        sample.is_suspended |= status.contains("\nState:\tT")
+            || pid == service.main_pid && status.contains("\nState:\tt");
+        sample.has_own_network |=
+            network(&pid.to_string()).is_some_and(|it| Some(it) != own_network);
+    }
     Ok(sample)
 }
 
@@ -96,27 +122,39 @@ fn cpu_time(cgroup: &Path) -> Option<u64> {
         .ok()
 }
 
+struct ScannedService {
+    progress: Progress,
+    sockets: Ownership,
+}
+
 struct ScannedGroup {
     watched: Watched,
-    /// Empty unless this node is the primary.
-    services: watch::Receiver<Vec<Service>>,
-    progress: BTreeMap<String, Progress>,
+    request: watch::Receiver<ScanRequest>,
+    services: BTreeMap<String, ScannedService>,
     reported: Result<Vec<Stall>, String>,
 }
 
 impl ScannedGroup {
     /// Returns whether only a new listener could show a stall: no client waits, and systemd watches all processes.
     fn is_quiet(&self, queued: &[Port]) -> bool {
-        let services = self.services.borrow();
+        let request = self.request.borrow();
         let is_watched = |it: &Service| it.main_pid != 0 && !it.remains_active;
-        !services.has_changed()
-            && services.iter().all(is_watched)
-            && self.reported.is_ok()
-            && self.progress.values().all(|it| it.is_idle(queued))
+        !request.has_changed()
+            && !request.has_failing_probe
+            && request.services.iter().all(is_watched)
+            && self.reported.as_ref().is_ok_and(Vec::is_empty)
+            && self.services.values().all(|it| it.progress.is_idle(queued))
     }
 
-    fn scan(&mut self, listeners: &Result<Vec<Listener>, String>) -> Result<Vec<Stall>, String> {
-        let services = self.services.borrow_and_update().clone();
+    fn scan(
+        &mut self,
+        listeners: &Result<Vec<Listener>, String>,
+        unix: &UnixListeners,
+    ) -> Result<Vec<Stall>, String> {
+        let ScanRequest {
+            services,
+            has_failing_probe,
+        } = self.request.borrow_and_update().clone();
         // Containers and guests run in scopes beside the oneshot that started them, which is taken to be the last one.
         let launcher = services.iter().find(|service| service.remains_active);
         let mut stalls = Vec::new();
@@ -139,17 +177,34 @@ impl ScannedGroup {
                 std::fs::read_to_string(server_record(service))
                     .is_ok_and(|it| it == service.invocation)
             };
-            let progress = self
-                .progress
+            let scanned = self
+                .services
                 .entry(service.unit.clone())
-                .or_insert_with(|| Progress::new(is_recorded()));
+                .or_insert_with(|| ScannedService {
+                    progress: Progress::new(is_recorded()),
+                    sockets: Ownership::default(),
+                });
+            scanned.sockets.update(service, unix);
             let now = Instant::now();
-            let sample = sample(service, &cgroups, listeners, progress.is_waiting(now))
-                .map_err(|it| it.to_string())?;
+            let sample = sample(
+                service,
+                &cgroups,
+                listeners,
+                unix,
+                scanned,
+                has_failing_probe,
+            )
+            .map_err(|it| it.to_string())?;
             if service.remains_active && !sample.ports.is_empty() && !is_recorded() {
                 let _ = std::fs::write(server_record(service), &service.invocation); // the start check reports a full /run
             }
-            stalls.extend(progress.update(service, sample, now));
+            stalls.extend(scanned.progress.update(service, sample, now));
+            stalls.extend(
+                scanned
+                    .sockets
+                    .wanted
+                    .map(|inode| Stall::new(service, Symptom::UnknownSocket(inode), now)),
+            );
         }
         Ok(stalls)
     }
@@ -157,23 +212,30 @@ impl ScannedGroup {
 
 async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
     let mut previous = Vec::new();
+    let mut unix = UnixListeners::default();
     loop {
         super::next_poll(SCAN_INTERVAL).await;
         let mut listeners = Ok(Vec::new());
-        if groups.iter().any(|it| !it.services.borrow().is_empty()) {
-            listeners = queues::listeners().map_err(|error| error.to_string());
+        if groups
+            .iter()
+            .any(|it| !it.request.borrow().services.is_empty())
+        {
+            listeners = unix
+                .scan()
+                .and_then(|()| queues::listeners())
+                .map_err(|error| error.to_string());
         }
         let all = || listeners.iter().flatten();
         let queued = Vec::from_iter(all().filter(|it| it.queued > 0).map(|it| it.port));
         let current = Vec::from_iter(all().map(|it| (it.port, it.local, it.cgroup)));
-        let is_unchanged = listeners.is_ok() && current == previous;
+        let is_unchanged = listeners.is_ok() && current == previous && unix.are_idle();
         previous = current;
 
         for group in &mut groups {
             if is_unchanged && group.is_quiet(&queued) {
                 continue;
             }
-            let stalls = group.scan(&listeners);
+            let stalls = group.scan(&listeners, &unix);
             // A stall is repeated, so that the main loop wakes up to time it.
             if stalls != group.reported || stalls.as_ref().is_ok_and(|stalls| !stalls.is_empty()) {
                 group.reported = stalls.clone();
@@ -184,11 +246,11 @@ async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
 }
 
 /// Starts to scan the given services of each group.
-pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<Vec<Service>>)>) {
-    let groups = groups.map(|(watched, services)| ScannedGroup {
+pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<ScanRequest>)>) {
+    let groups = groups.map(|(watched, request)| ScannedGroup {
         watched,
-        services,
-        progress: BTreeMap::new(),
+        request,
+        services: BTreeMap::new(),
         reported: Ok(Vec::new()),
     });
     tokio::spawn(observe(groups.collect()));

@@ -10,31 +10,44 @@ const BURST_TIME: Duration = Duration::from_secs(12);
 
 /// The crashes of a service since it last ran stably.
 pub struct Crashes {
+    pub began: Instant,
+    /// The first crash that counts towards a loop.
     first: Instant,
     pub last: Instant,
-    count: u32,
-    result: String,
+    pub count: u32,
+    pub result: String,
+    is_excused: bool,
 }
 
 impl Crashes {
     pub fn new(now: Instant) -> Self {
         Self {
+            began: now,
             first: now,
             last: now,
             count: 0,
             result: String::new(),
+            is_excused: false,
         }
     }
 
     pub fn record(&mut self, result: &str, now: Instant) {
+        if std::mem::take(&mut self.is_excused) {
+            self.first = now;
+        }
         self.last = now;
         self.count += 1;
         self.result = result.into();
     }
 
+    /// Keeps the crashes so far from counting towards a loop.
+    pub fn excuse(&mut self) {
+        self.is_excused = true;
+    }
+
     pub fn is_loop(&self) -> bool {
         let span = self.last - self.first;
-        span >= BURST_TIME && (self.count > 2 || span <= REPEAT_TIME)
+        !self.is_excused && span >= BURST_TIME && (self.count > 2 || span <= REPEAT_TIME)
     }
 
     /// Returns whether it is too early to call the service healthy.

@@ -3,7 +3,7 @@
 use super::queue::Queue;
 use super::state::{Phase, Service, Stall, Symptom};
 use hotspare_address::queues::Port;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -11,8 +11,6 @@ pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_TIME: Duration = Duration::from_secs(10);
 /// Microseconds of CPU time between two scans that show more than the timers of an idle process.
 const INITIALISING_CPU_TIME: u64 = 20_000;
-/// A server may initialise for its `TimeoutStartSec=`, but no longer than this.
-const INITIALISING_TIME_MAX: Duration = Duration::from_secs(300);
 /// Processes that outlive their start command by this long are expected to keep running.
 const LONG_RUNNING: Duration = Duration::from_secs(5);
 /// A reload or stop does not explain a wait that had already lasted this long.
@@ -30,8 +28,29 @@ pub struct Sample {
     pub last_close: Option<Duration>,
     pub has_processes: bool,
     pub cpu_time: u64,
-    /// A signal or a debugger has stopped the main process, so nothing excuses a queue.
+    /// A signal or a debugger has stopped a process, so nothing excuses a queue.
     pub is_suspended: bool,
+    /// A process has a network namespace of its own, in which clients are invisible.
+    pub has_own_network: bool,
+    pub has_failing_probe: bool,
+    /// How long clients had waited on a Unix socket before its owner was known.
+    pub delay: Duration,
+}
+
+impl Sample {
+    /// Returns whether the costly list of connections can show anything.
+    pub fn needs_clients(&self) -> bool {
+        self.ports
+            .values()
+            .any(|it| it.length > 0 || self.has_failing_probe)
+    }
+}
+
+/// The clients that a server had when a probe began to fail, or when it last answered one.
+struct Occupation {
+    clients: BTreeSet<u64>,
+    since: Instant,
+    has_answered: bool,
 }
 
 /// The time for which a queue has not advanced.
@@ -39,6 +58,8 @@ struct Wait {
     since: Instant,
     first_length: usize,
     last_work: Option<Instant>,
+    /// When the server last had a client or worked for one.
+    last_client: Option<Instant>,
     may_be_starting: bool,
     /// It began with a reload or a stop, which systemd's own timeouts limit.
     is_from_transition: bool,
@@ -50,6 +71,7 @@ pub struct Progress {
     invocation: String,
     previous: Sample,
     waits: BTreeMap<Port, Wait>,
+    occupation: Option<Occupation>,
     has_served: bool,
     has_listened: bool,
     /// This or an earlier invocation has listened on a port.
@@ -91,60 +113,100 @@ impl Progress {
 
         self.update_waits(service, &sample, now);
         self.update_processes(service, &sample, now);
+        let occupied = self.update_occupation(&sample, now);
         self.previous = sample;
 
-        let waits = self
-            .waits
-            .iter()
-            .filter_map(|(port, wait)| self.rate(service, *port, wait, now));
-        let death = self.dead_since.map(|since| {
+        let mut stalls = Vec::from_iter(self.waits.iter().filter_map(|(port, wait)| {
+            let (symptom, progressed) = self.rate(service, *port, wait, now)?;
+            Some(Stall {
+                progressed: progressed.unwrap_or(wait.since),
+                ..Stall::new(service, symptom, wait.since)
+            })
+        }));
+
+        let was_server = self.was_server;
+        let is_opening =
+            was_server && !self.has_listened && self.previous.age < service.start_timeout;
+        let others = [
+            (Symptom::Died { was_server }, self.dead_since),
+            (Symptom::Occupied, occupied),
             (
-                Symptom::Died {
-                    was_server: self.was_server,
-                },
-                since,
-            )
-        });
-        let Service {
-            unit, invocation, ..
-        } = service;
-        let stall = |(symptom, since)| Stall {
-            unit: unit.clone(),
-            invocation: invocation.clone(),
-            symptom,
-            since,
-        };
-        waits.chain(death).map(stall).collect()
+                Symptom::Starting(None),
+                service
+                    .entered
+                    .filter(|_| is_opening && self.dead_since.is_none()),
+            ),
+        ];
+        stalls.extend(
+            others
+                .into_iter()
+                .filter_map(|(symptom, since)| Some(Stall::new(service, symptom, since?))),
+        );
+        stalls
     }
 
-    /// Returns what a wait shows, and since when.
+    /// Returns what a wait shows, and the last progress during it.
     fn rate(
         &self,
         service: &Service,
         port: Port,
         wait: &Wait,
         now: Instant,
-    ) -> Option<(Symptom, Instant)> {
+    ) -> Option<(Symptom, Option<Instant>)> {
         let sample = &self.previous;
         let is_new =
-            !self.has_served && sample.age < service.start_timeout.min(INITIALISING_TIME_MAX);
+            !self.has_served && sample.age.saturating_sub(now - wait.since) < service.start_timeout;
+        // Podman reserves a published port with a listener, and the firewall leads the clients past it.
+        let is_reserved = sample.has_own_network
+            && !self.has_served
+            && service.sockets.is_empty()
+            && !matches!(port, Port::Unix(_));
         // A TCP server may have a UDP socket only for sending. Real clients repeat their datagrams.
         let is_stray = matches!(port, Port::Udp(_))
             && sample.ports.keys().any(|port| matches!(port, Port::Tcp(_)))
             && sample.ports[&port].length <= wait.first_length.min(STRAY_BYTES_MAX);
 
-        Some(match wait.last_work {
-            at if sample.is_suspended => (Symptom::Hung(port), at.unwrap_or(wait.since)),
-            _ if is_stray => return None,
-            _ if wait.is_from_transition => (Symptom::Busy(port), wait.since),
-            _ if is_new && wait.may_be_starting => (Symptom::Starting(port), wait.since),
-            Some(at) if now - at < BUSY_TIME => (Symptom::Busy(port), wait.since),
-            at => (Symptom::Hung(port), at.unwrap_or(wait.since)),
+        Some(match wait.last_client {
+            at if sample.is_suspended => (Symptom::Suspended(port), at),
+            _ if is_stray || is_reserved => return None,
+            _ if wait.is_from_transition => (Symptom::Busy(port), Some(now)),
+            _ if is_new && wait.may_be_starting => (Symptom::Starting(Some(port)), service.entered),
+            Some(at) if now - at < BUSY_TIME => (Symptom::Busy(port), wait.last_work),
+            at => (Symptom::Hung(port), at),
         })
     }
 
+    /// Returns the last progress of a server whose clients can explain a probe's timeouts. New connections prove
+    /// nothing, because a deadlocked server may accept them too.
+    fn update_occupation(&mut self, sample: &Sample, now: Instant) -> Option<Instant> {
+        if !sample.has_failing_probe || sample.is_suspended {
+            self.occupation = None;
+            return None;
+        }
+
+        let open = BTreeSet::from_iter(sample.ports.values().flat_map(Queue::open));
+        let has_answered = self.occupation.is_some()
+            && self.has_progressed(sample, |queue, earlier| {
+                queue.has_transferred(earlier, |it| it.written)
+            });
+        let earlier = self.occupation.take().filter(|_| !has_answered);
+        let occupation = self
+            .occupation
+            .insert(earlier.unwrap_or_else(|| Occupation {
+                clients: open.clone(),
+                since: now,
+                has_answered,
+            }));
+
+        let is_occupied = !occupation.clients.is_disjoint(&open)
+            || !open.is_empty() && !self.waits.is_empty()
+            || occupation.has_answered && now - occupation.since < BUSY_TIME;
+        is_occupied.then_some(occupation.since)
+    }
+
     fn update_processes(&mut self, service: &Service, sample: &Sample, now: Instant) {
-        self.has_listened |= sample.has_processes && !sample.ports.is_empty();
+        self.has_listened |=
+            sample.has_processes && sample.ports.keys().any(|it| !matches!(it, Port::Unix(_)));
         self.was_server |= self.has_listened;
         self.is_long_running |=
             self.was_server || sample.has_processes && sample.age >= LONG_RUNNING;
@@ -156,19 +218,25 @@ impl Progress {
         self.dead_since = (is_unwatched && is_gone).then(|| self.dead_since.unwrap_or(now));
     }
 
-    /// Returns whether the server has done something for a client of any of its ports since the previous sample.
-    fn has_worked(&self, sample: &Sample) -> bool {
+    /// Returns whether the server has closed a connection since the previous sample, or one of its ports `has_changed`.
+    fn has_progressed(&self, sample: &Sample, has_changed: fn(&Queue, &Queue) -> bool) -> bool {
         let mut pairs = sample
             .ports
             .iter()
             .filter_map(|(port, queue)| Some((queue, self.previous.ports.get(port)?)));
-        pairs.any(|(queue, earlier)| queue.has_transferred(earlier) || queue.has_advanced(earlier))
+        pairs.any(|(queue, earlier)| has_changed(queue, earlier))
             || sample.last_close.is_some_and(|ago| ago <= SCAN_INTERVAL)
     }
 
     fn update_waits(&mut self, service: &Service, sample: &Sample, now: Instant) {
         let cpu_time = sample.cpu_time.saturating_sub(self.previous.cpu_time);
-        let has_worked = self.has_worked(sample);
+        let has_worked = self.has_progressed(sample, |queue, earlier| {
+            queue.has_transferred(earlier, |it| it.read + it.written)
+                || queue.has_advanced(earlier)
+                || queue.has_accepted(earlier)
+        });
+        let has_client = sample.ports.values().any(Queue::has_client);
+        let has_udp = sample.ports.keys().any(|it| matches!(it, Port::Udp(_)));
         let is_in_transition = service.phase == Phase::InTransition;
         let mut waits = std::mem::take(&mut self.waits);
         waits.retain(|_, wait| is_in_transition || !wait.is_from_transition);
@@ -188,20 +256,28 @@ impl Progress {
                 .remove(port)
                 .filter(|_| !has_advanced)
                 .unwrap_or(Wait {
-                    since: now,
+                    since: earlier.map_or(now - sample.delay, |_| now),
                     first_length: queue.length,
                     last_work: None,
-                    may_be_starting: earlier.is_none() || !service.sockets.is_empty(),
+                    last_client: None,
+                    // Nothing shows whether a UDP server has served, so its start needs other signs.
+                    may_be_starting: !matches!(port, Port::Udp(_))
+                        || earlier.is_none()
+                        || !service.sockets.is_empty(),
                     is_from_transition: false,
                 });
             wait.is_from_transition |=
-                is_in_transition && now - wait.last_work.unwrap_or(wait.since) < ESTABLISHED_WAIT;
+                is_in_transition && now - wait.last_client.unwrap_or(wait.since) < ESTABLISHED_WAIT;
             if wait.since < now && !sample.is_suspended {
                 wait.may_be_starting |= cpu_time >= INITIALISING_CPU_TIME;
                 // The kernel does not count UDP reads, and a saturated server's queue can keep its length.
-                if has_worked || matches!(port, Port::Udp(_)) && cpu_time > 0 {
+                let reads_udp = matches!(port, Port::Udp(_)) || has_udp && has_client;
+                if has_worked || reads_udp && cpu_time > 0 {
                     wait.last_work = Some(now);
                 }
+            }
+            if wait.last_work == Some(now) || has_client && !sample.is_suspended {
+                wait.last_client = Some(now);
             }
             self.waits.insert(*port, wait);
         }

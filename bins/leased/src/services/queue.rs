@@ -1,5 +1,6 @@
 //! Decides from successive samples of a port whether its server makes progress.
 
+use hotspare_address::queues::Connection;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The clients of one port at one time.
@@ -9,8 +10,7 @@ pub struct Queue {
     pub length: usize,
     /// The waiting connections. One that its client has reset is missing here, but still counts in the length.
     pub waiting: BTreeSet<u64>,
-    /// The bytes that the server has transferred on each accepted connection.
-    pub accepted: BTreeMap<u64, u64>,
+    pub accepted: BTreeMap<u64, Connection>,
 }
 
 impl Queue {
@@ -19,20 +19,38 @@ impl Queue {
         let arrivals = self.waiting.difference(&earlier.waiting).count();
         let was_replaced =
             !earlier.waiting.is_subset(&self.waiting) && self.length < earlier.length + arrivals;
-        let has_new_client = self
-            .accepted
-            .keys()
-            .any(|id| !earlier.accepted.contains_key(id));
-        self.length < earlier.length || was_replaced || has_new_client
+        // With `SO_REUSEPORT`, other workers accept new clients while those of a hung one keep waiting.
+        let is_overtaken = !earlier.waiting.is_empty() && earlier.waiting.is_subset(&self.waiting);
+        self.length < earlier.length || was_replaced || self.has_accepted(earlier) && !is_overtaken
     }
 
-    /// Returns whether the server has read or written on a connection that it had already accepted.
-    pub fn has_transferred(&self, earlier: &Self) -> bool {
-        self.accepted.iter().any(|(id, bytes)| {
+    pub fn has_accepted(&self, earlier: &Self) -> bool {
+        self.accepted
+            .keys()
+            .any(|id| !earlier.accepted.contains_key(id))
+    }
+
+    /// Returns whether the `bytes` have grown on a connection that the server had already accepted.
+    pub fn has_transferred(&self, earlier: &Self, bytes: fn(&Connection) -> u64) -> bool {
+        self.accepted.iter().any(|(id, now)| {
             earlier
                 .accepted
                 .get(id)
-                .is_some_and(|before| bytes > before)
+                .is_some_and(|before| bytes(now) > bytes(before))
         })
+    }
+
+    /// Returns whether the server may be working. A client can close its side after a request, which counts one byte.
+    pub fn has_client(&self) -> bool {
+        self.accepted
+            .values()
+            .any(|it| !it.is_closed || it.read > 1)
+    }
+
+    /// Lists the accepted connections that their clients keep open.
+    pub fn open(&self) -> impl Iterator<Item = u64> {
+        self.accepted
+            .iter()
+            .filter_map(|(id, it)| (!it.is_closed).then_some(*id))
     }
 }

@@ -1,7 +1,7 @@
 //! What is known about a service of a group.
 
 use hotspare_address::queues::Port;
-use nix::time::ClockId;
+use nix::errno::Errno;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,11 +19,13 @@ pub enum Phase {
     Stopped,
 }
 
-/// A service as systemd reports it.
+/// A service or probe as systemd reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
     pub unit: String,
     pub invocation: String,
+    /// The configuration names it.
+    pub is_listed: bool,
     pub phase: Phase,
     /// The result of this invocation, if it has ended in a failure.
     pub crash: Option<String>,
@@ -36,30 +38,57 @@ pub struct Service {
     /// The addresses on which socket units listen for it.
     pub sockets: Vec<SocketAddr>,
     pub start_timeout: Duration,
-    /// When it became active, on the monotonic clock.
-    pub active_since: Duration,
+    /// When it last became active, and when it last ceased to be.
+    pub entered: Option<Instant>,
+    pub left: Option<Instant>,
+    /// `Restart=` has started it after a clean exit, or is about to.
+    pub is_recurring: bool,
+    /// It has been stopped, and has not failed or finished.
+    pub was_stopped: bool,
+    /// Its process ended without a stop job, as after `mysqladmin shutdown`.
+    pub has_exited: bool,
+    /// The result of a permanent failure that fails the role.
+    pub failure: Option<String>,
+    /// The units with which it stops.
+    pub needs: Vec<String>,
+    /// The `StatusErrno=` and `StatusText=` of a probe whose last check has failed.
+    pub error: Option<(Errno, String)>,
 }
 
 impl Service {
     /// Returns the time since the unit last became active.
-    pub fn age(&self) -> Duration {
-        let now = ClockId::CLOCK_MONOTONIC
-            .now()
-            .expect("Linux has this clock");
-        Duration::from(now).saturating_sub(self.active_since)
+    pub fn age(&self, now: Instant) -> Duration {
+        self.entered.map_or(Duration::MAX, |at| now - at)
     }
+
+    pub fn is_active(&self) -> bool {
+        matches!(self.phase, Phase::Running | Phase::Exited)
+    }
+}
+
+/// What the scanner must sample. It is empty unless this node is the primary.
+#[derive(Clone, Default)]
+pub struct ScanRequest {
+    pub services: Vec<Service>,
+    pub has_failing_probe: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
-    /// Clients wait, and the server does nothing.
+    /// Clients wait, and a process of the server is stopped.
+    Suspended(Port),
+    /// Clients wait, although the server has no other.
     Hung(Port),
-    /// New clients wait, but the server works for others.
+    /// New clients wait, but the server has others.
     Busy(Port),
-    /// Clients wait for a server that may still be initialising.
-    Starting(Port),
+    /// A new server has not accepted its clients, or does not listen yet.
+    Starting(Option<Port>),
     /// The processes of a unit that remains active have ended.
     Died { was_server: bool },
+    /// The server has clients that can delay a failing probe.
+    Occupied,
+    /// Clients wait on the Unix socket with this inode, whose owner is not known yet.
+    UnknownSocket(u32),
 }
 
 /// A lack of progress, which may be too short to matter.
@@ -69,33 +98,34 @@ pub struct Stall {
     pub invocation: String,
     pub symptom: Symptom,
     pub since: Instant,
+    /// When the server last made progress.
+    pub progressed: Instant,
 }
 
 impl Stall {
-    pub fn is_failure(&self) -> bool {
-        matches!(
-            self.symptom,
-            Symptom::Hung(_) | Symptom::Died { was_server: true }
-        )
+    pub fn new(service: &Service, symptom: Symptom, since: Instant) -> Self {
+        Self {
+            unit: service.unit.clone(),
+            invocation: service.invocation.clone(),
+            symptom,
+            since,
+            progressed: since,
+        }
     }
 
-    pub fn describe(&self) -> String {
-        let unit = &self.unit;
-        match self.symptom {
-            Symptom::Hung(port) => {
-                format!("{unit} hangs: clients wait on {port} (systemctl restart {unit})")
+    pub fn describe(&self) -> Option<String> {
+        let (what, command) = match self.symptom {
+            Symptom::Hung(port) | Symptom::Suspended(port) => {
+                (format!("hangs: clients wait on {port}"), "restart")
             }
-            Symptom::Busy(port) => {
-                format!("{unit} is busy: new clients wait on {port} (systemctl status {unit})")
+            Symptom::Busy(port) => (format!("is busy: new clients wait on {port}"), "status"),
+            Symptom::Starting(Some(port)) => {
+                (format!("has accepted no client on {port} yet"), "status")
             }
-            Symptom::Starting(port) => {
-                format!("{unit} has accepted no client on {port} yet (systemctl status {unit})")
-            }
-            Symptom::Died { .. } => {
-                format!(
-                    "{unit} is active, but its processes have exited (systemctl restart {unit})"
-                )
-            }
-        }
+            Symptom::Starting(None) => ("does not listen yet".into(), "status"),
+            Symptom::Died { .. } => ("is active, but its processes have exited".into(), "restart"),
+            Symptom::Occupied | Symptom::UnknownSocket(_) => return None,
+        };
+        Some(format!("{0} {what} (systemctl {command} {0})", self.unit))
     }
 }

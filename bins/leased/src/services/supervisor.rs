@@ -1,9 +1,11 @@
-//! Decides what a primary reports and does about the crashes and stalls of its services.
+//! Applies the policy to the faults of a primary's services, and keeps the resulting reports and requests.
 
 use super::crashes::Crashes;
+use super::evidence::{Evidence, Finding, WatchedProbe};
+use super::policy::{Action, Case, Fault, decide};
 use super::progress::SCAN_INTERVAL;
-use super::state::{Phase, Service, Stall, Symptom};
-use hotspare_address::queues::Port;
+use super::state::{Phase, ScanRequest, Service, Stall, Symptom};
+use hotspare_config::Group;
 use hotspare_core::Epoch;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_ipc::strays::{Recovery, RecoveryAction};
@@ -11,346 +13,459 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How long clients wait before that is reported, and before it is a failure.
-const REPORT_AFTER: Duration = Duration::from_secs(10);
-const FAIL_AFTER: Duration = Duration::from_secs(20);
-/// Each restart that does not help lengthens the time until the next one, up to this.
-const FAIL_AFTER_MAX: Duration = Duration::from_secs(60);
 /// A hung service gets this long to stop cleanly, whatever its `TimeoutStopSec=` is.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for `RestartSec=` after a crash. Only a restart shows whether the crash repeats.
-const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);
-/// A group that has moved for a hang stays until it has not hung for `CALM_TIME`, but at most for `STAY_MAX`.
-const CALM_TIME: Duration = Duration::from_secs(600);
-const STAY_MAX: Duration = Duration::from_secs(3600);
-/// A service may crash until another one has recovered its data. A second move waits this long for that.
-const RECOVERY_TIME: Duration = Duration::from_secs(300);
+const RESTART_DELAY_MAX: Duration = Duration::from_millis(5500);
+/// The same, once a loop is certain and cannot move.
+const LOOP_DELAY_MAX: Duration = Duration::from_secs(55);
 /// The standbys need this long to announce themselves after a pause.
 const RESUME_TIME: Duration = Duration::from_secs(3);
+/// systemd drops a unit's `OnFailure=` while the previous one runs. A failure is passed on if it is this late.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A service that has crashed, here or on the previous primary, is up once it has run for this long.
+const PROBATION: Duration = Duration::from_secs(5);
+const HAS_FOLLOWED: &str = "also failed on the previous primary, so the group stays";
+
+/// Returns the name of a unit in the reports between nodes.
+pub fn unit_hash(unit: &str) -> u32 {
+    hotspare_core::id::fnv1a(unit.as_bytes()) as u32
+}
 
 /// The state of the lease, while this node holds it.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Holding {
     pub epoch: Epoch,
     pub is_stopping: bool,
     pub is_paused: bool,
     pub has_successor: bool,
-    /// When another node last reported a hang.
-    pub peer_hung_at: Option<Instant>,
+    /// The units that were faulty on previous primaries.
+    pub suspects: Vec<u32>,
 }
 
-/// A failed service that is being restarted, or stopped with the group.
-struct Stopping {
-    stall: Stall,
-    since: Instant,
+impl Holding {
+    pub fn suspects(&self, unit: &str) -> bool {
+        self.suspects.contains(&unit_hash(unit))
+    }
+}
+
+/// What the group must do about a unit.
+pub enum Decision {
+    Move(String),
+    /// The supervisor restarts it, because no other node can take over.
+    NoSuccessor(String),
+    /// It has failed permanently, which nothing has reported.
+    Failed(String),
 }
 
 /// What is forgotten at the end of a lease term.
 #[derive(Default)]
 struct Term {
     epoch: Option<Epoch>,
-    began: Option<Instant>,
-    paused_at: Option<Instant>,
-    /// A crash loop found no successor, as when it has followed the group.
-    loop_has_stayed: bool,
-    crashes: BTreeMap<String, Crashes>,
-    stopping: Vec<Stopping>,
-    /// When the group came here because it had hung elsewhere.
-    moved_at: Option<Instant>,
-    last_hang: Option<Instant>,
-    restarts: u32,
+    /// Nothing that happened before this time counts.
+    fresh_since: Option<Instant>,
+    /// When each unit's fault last had an explanation.
+    excused_at: BTreeMap<String, Instant>,
+    unreported: BTreeMap<String, Instant>,
+    /// The invocations that are being restarted or stopped with the group, and when to kill those that hang.
+    stopping: BTreeMap<String, Option<Instant>>,
+    /// The faults that have led to that.
+    causes: Vec<Finding>,
+    findings: Vec<Finding>,
+    is_on_probation: bool,
     reasons: Vec<Reason>,
     recoveries: Vec<Recovery>,
 }
 
 pub struct Supervisor {
     group: String,
-    fails_over_on_hang: bool,
-    services: Vec<Service>,
-    scanned: watch::Sender<Vec<Service>>,
-    stalls: Result<Vec<Stall>, String>,
+    replica: Option<String>,
+    busy_timeout: Duration,
+    /// The epoch that this node held before the daemon restarted.
+    resumed: Option<Epoch>,
+    evidence: Evidence,
+    scanned: watch::Sender<ScanRequest>,
+    scan_error: Option<String>,
     term: Term,
 }
 
 impl Supervisor {
-    pub fn new(group: &str, fails_over_on_hang: bool) -> Self {
+    pub fn new(group: &Group, resumed: Option<Epoch>) -> Self {
+        let probes = group.probes.iter().enumerate().map(|(n, it)| WatchedProbe {
+            unit: group.probe_unit(n),
+            config: it.clone(),
+            state: Service::default(),
+            failing_since: None,
+        });
         Self {
-            group: group.into(),
-            fails_over_on_hang,
-            services: Vec::new(),
+            group: group.name.clone(),
+            replica: group.replica.as_ref().map(|it| it.unit.clone()),
+            busy_timeout: group.busy_timeout,
+            resumed,
+            evidence: Evidence {
+                fails_over_on_hang: group.fails_over_on_hang == Some(true),
+                probes: probes.collect(),
+                ..Evidence::default()
+            },
             scanned: watch::Sender::default(),
-            stalls: Ok(Vec::new()),
+            scan_error: None,
             term: Term::default(),
         }
     }
 
-    /// Returns the services for the scanner.
-    pub fn subscribe(&self) -> watch::Receiver<Vec<Service>> {
+    pub fn subscribe(&self) -> watch::Receiver<ScanRequest> {
         self.scanned.subscribe()
     }
 
-    pub fn set_services(&mut self, services: Vec<Service>, now: Instant) {
+    /// Restarts all timers, so that only what happens from `now` on can restart or move anything. Faults that persist
+    /// are still reported.
+    pub fn discard_evidence(&mut self, now: Instant) {
+        self.term.fresh_since = Some(now);
+        self.term.stopping.clear();
+        self.term.recoveries.clear();
+        self.term.unreported.clear();
+        self.evidence.crashes.values_mut().for_each(Crashes::excuse);
+    }
+
+    pub fn set_services(&mut self, mut services: Vec<Service>, now: Instant) {
+        for probe in &mut self.evidence.probes {
+            let state = services.extract_if(.., |it| it.unit == probe.unit).next();
+            probe.state = state.unwrap_or_default();
+            let is_failing = probe.state.phase != Phase::Stopped
+                && (!probe.state.is_active() || probe.state.error.is_some());
+            probe.failing_since = is_failing.then(|| probe.failing_since.unwrap_or(now));
+        }
+
         for service in services.iter().filter(|_| self.term.epoch.is_some()) {
-            let is_known = self
-                .services
-                .iter()
-                .any(|old| old.invocation == service.invocation && old.crash.is_some());
+            let old = self.evidence.service(&service.unit);
+            if service.failure.is_some() && old.is_some_and(|it| it.failure.is_none()) {
+                self.term.unreported.insert(service.unit.clone(), now);
+            }
+            let is_known =
+                old.is_some_and(|it| it.invocation == service.invocation && it.crash.is_some());
             if let Some(result) = service.crash.as_ref().filter(|_| !is_known) {
-                self.term
-                    .crashes
-                    .entry(service.unit.clone())
-                    .or_insert(Crashes::new(now))
-                    .record(result, now);
+                let crashes = self.evidence.crashes.entry(service.unit.clone());
+                crashes.or_insert(Crashes::new(now)).record(result, now);
             }
         }
-        self.services = services;
+        self.evidence.services = services;
         self.update_scanner();
     }
 
     pub fn set_stalls(&mut self, stalls: Result<Vec<Stall>, String>) {
-        self.stalls = stalls;
+        self.scan_error = stalls.as_ref().err().cloned();
+        self.evidence.stalls = stalls.unwrap_or_default();
     }
 
     fn update_scanner(&self) {
-        self.scanned.send_replace(if self.term.epoch.is_some() {
-            self.services.clone()
-        } else {
-            Vec::new()
+        let Evidence {
+            services, probes, ..
+        } = &self.evidence;
+        let request = self.term.epoch.map(|_| ScanRequest {
+            services: services.clone(),
+            has_failing_probe: probes.iter().any(|it| it.failing_since.is_some()),
         });
-    }
-
-    /// Returns the stalls of the current invocations that have lasted for `span`.
-    fn stalls_of(&self, span: Duration, now: Instant) -> impl Iterator<Item = &Stall> {
-        let stalls = self
-            .stalls
-            .iter()
-            .flatten()
-            .filter(move |stall| now - stall.since >= span);
-        stalls.filter(|stall| {
-            self.services
-                .iter()
-                .any(|service| service.invocation == stall.invocation)
-        })
+        self.scanned.send_replace(request.unwrap_or_default());
     }
 
     /// Limits the stop of the services that hang while the group fails. A probe can notice a hang first.
-    pub fn note_failure(&mut self, now: Instant) {
-        self.begin_stop(SCAN_INTERVAL, now);
+    pub fn limit_stops(&mut self, now: Instant) {
+        for finding in self.evidence.findings(now) {
+            if matches!(finding.fault, Some(Fault::Hung | Fault::Died))
+                && now - finding.since >= SCAN_INTERVAL
+            {
+                self.begin_stop(&finding, now);
+            }
+        }
     }
 
-    /// Marks the services that have been failing for `span`, and returns the first new one.
-    fn begin_stop(&mut self, span: Duration, now: Instant) -> Option<Stall> {
-        let is_new = |stall: &Stall| {
-            self.term
-                .stopping
-                .iter()
-                .all(|it| it.stall.unit != stall.unit)
-        };
-        let failed = self
-            .stalls_of(span, now)
-            .filter(|it| self.fails_over_on_hang && it.is_failure() && is_new(it));
-        let failed: Vec<Stall> = failed.cloned().collect();
-        self.term.stopping.extend(
-            failed
-                .iter()
-                .cloned()
-                .map(|stall| Stopping { stall, since: now }),
-        );
-        failed.into_iter().next()
+    fn begin_stop(&mut self, finding: &Finding, now: Instant) {
+        // A probe does not say which service is at fault.
+        let is_probe = self.evidence.probe(&finding.unit).is_some();
+        for service in &self.evidence.services {
+            let is_faulty = service.unit == finding.unit;
+            if is_faulty || is_probe && Some(&service.unit) != self.replica.as_ref() {
+                let kill_at = self
+                    .term
+                    .stopping
+                    .entry(service.invocation.clone())
+                    .or_default();
+                *kill_at = kill_at.or(is_faulty.then_some(now + STOP_TIMEOUT));
+            }
+        }
+        self.term.causes.retain(|it| it.unit != finding.unit);
+        self.term.causes.push(finding.clone());
     }
 
-    /// Updates the reasons and recoveries. Returns the failure for which the group must move, if any.
-    pub fn poll(&mut self, holding: Option<Holding>, now: Instant) -> Option<String> {
-        let epoch = holding.map(|holding| holding.epoch);
+    /// Updates the reasons and recoveries.
+    pub fn poll(&mut self, holding: Option<Holding>, now: Instant) -> Option<Decision> {
+        let epoch = holding.as_ref().map(|holding| holding.epoch);
         if epoch != self.term.epoch {
-            let moved_at = holding
-                .and_then(|holding| holding.peer_hung_at)
-                .filter(|at| now - *at < FAIL_AFTER_MAX);
             self.term = Term {
                 epoch,
-                moved_at,
-                last_hang: moved_at,
+                fresh_since: (epoch == self.resumed).then_some(now),
                 ..Term::default()
             };
+            self.evidence.began = (epoch != self.resumed).then_some(now);
+            self.evidence.crashes.clear();
             self.update_scanner();
         }
         let mut holding = holding?;
-        self.forget_old_faults(holding, now);
+        if holding.is_paused && !holding.is_stopping {
+            self.discard_evidence(now);
+        }
+        self.forget_old_faults(&holding, now);
 
-        let mut failure = None;
-        self.term.paused_at = holding.is_paused.then_some(now).or(self.term.paused_at);
-        if self.term.paused_at.is_none_or(|at| now - at >= RESUME_TIME) && !holding.is_stopping {
-            failure = self
-                .handle_hang(holding, now)
-                .or_else(|| self.crash_loop(holding, now));
-            holding.is_stopping = failure.is_some();
+        let findings = self.evidence.findings(now);
+        let mut decision = None;
+        if !holding.is_stopping {
+            decision = findings
+                .iter()
+                .find_map(|it| self.handle(it, &holding, now))
+                .or_else(|| self.unreported_failure(now));
+            holding.is_stopping = matches!(decision, Some(Decision::Move(_)));
         }
 
-        self.term.reasons = self.find_reasons(now);
-        self.term.recoveries = self.find_recoveries(holding, now);
-        failure
+        self.term.findings = findings;
+        self.term.is_on_probation = self.evidence.services.iter().any(|it| {
+            (holding.suspects(&it.unit) || self.evidence.crashes.contains_key(&it.unit))
+                && it.age(now) < PROBATION
+        });
+        self.term.reasons = self.find_reasons(&holding);
+        self.term.recoveries = self.find_recoveries(&holding, now);
+        decision
     }
 
-    fn forget_old_faults(&mut self, holding: Holding, now: Instant) {
-        let Self { term, services, .. } = self;
-        let began = *term.began.get_or_insert(now);
-        term.crashes.retain(|unit, crashes| {
+    fn forget_old_faults(&mut self, holding: &Holding, now: Instant) {
+        let Evidence {
+            services,
+            crashes,
+            began,
+            ..
+        } = &mut self.evidence;
+        let began = began.or(self.term.fresh_since).unwrap_or(now);
+        crashes.retain(|unit, crashes| {
             services
                 .iter()
                 .any(|it| it.unit == *unit && !crashes.settle(it, began, now))
         });
         if !holding.is_stopping {
-            let is_pending = |stall: &Stall| {
+            self.term.stopping.retain(|invocation, _| {
                 services
                     .iter()
-                    .any(|it| it.invocation == stall.invocation && it.phase != Phase::Stopped)
-            };
-            term.stopping
-                .retain(|it| !holding.is_paused && is_pending(&it.stall));
-        }
-        if term.last_hang.is_none_or(|at| now - at >= CALM_TIME) {
-            term.restarts = 0;
-            term.moved_at = None;
+                    .any(|it| it.invocation == *invocation && it.phase != Phase::Stopped)
+            });
+            if self.term.stopping.is_empty() {
+                self.term.causes.clear();
+            }
         }
     }
 
-    /// Fails over for a hang, or restarts the service in place if no node can take over or the hang follows the group.
-    fn handle_hang(&mut self, holding: Holding, now: Instant) -> Option<String> {
-        let stall = self.begin_stop(
-            FAIL_AFTER_MAX.min(FAIL_AFTER * self.term.restarts.max(1)),
-            now,
-        )?;
-        self.term.last_hang = Some(now);
+    fn case(&self, unit: &str, fault: Fault, holding: &Holding) -> Case {
+        Case {
+            fault,
+            lasted: Duration::ZERO,
+            busy_timeout: self.busy_timeout,
+            is_excused: false,
+            has_followed: self.evidence.has_followed(unit, |it| holding.suspects(it)),
+            has_successor: holding.has_successor,
+        }
+    }
 
-        let what = if matches!(stall.symptom, Symptom::Hung(_)) {
-            "hung"
-        } else {
-            "no processes"
+    /// Decides about a unit that has failed permanently.
+    pub fn judge_failure(&self, unit: &str, holding: &Holding, now: Instant) -> Action {
+        let evidence = &self.evidence;
+        let service = evidence.service(unit);
+        let is_signal = service.is_some_and(|it| it.failure.as_deref() == Some("signal"));
+        let is_excused = service.is_some() && evidence.is_excused(unit, is_signal, now);
+        match decide(Case {
+            is_excused,
+            ..self.case(unit, Fault::Failed, holding)
+        }) {
+            // This restart also starts every other member.
+            Action::Restart
+                if evidence
+                    .services
+                    .iter()
+                    .any(|it| evidence.is_in_maintenance(it) && !it.has_exited) =>
+            {
+                Action::Wait
+            }
+            action => action,
+        }
+    }
+
+    /// Decides about a finding, counting only the time since it last had an explanation.
+    fn judge(&mut self, finding: &Finding, holding: &Holding, now: Instant) -> Option<Action> {
+        let unit = &finding.unit;
+        let is_excused = self.evidence.is_excused(unit, finding.is_signal, now);
+        if is_excused {
+            self.term.excused_at.insert(unit.clone(), now);
+            self.evidence
+                .crashes
+                .entry(unit.clone())
+                .and_modify(Crashes::excuse);
+        }
+
+        let fault = finding.fault?;
+        let probe = self.evidence.probe(unit);
+        let excused_at = self.term.excused_at.get(unit).copied();
+        let excused_at = match fault {
+            // The probe must run again once the server is free.
+            Fault::Busy if probe.is_some() => {
+                self.term.excused_at.insert(unit.clone(), now);
+                None
+            }
+            Fault::Starting { .. } if probe.is_some() => None,
+            _ => excused_at,
         };
-        let failure = format!("{} ({what})", stall.unit);
-        let has_moved = self.term.moved_at.is_some_and(|at| now - at < STAY_MAX);
-        if holding.has_successor && !has_moved {
-            return Some(failure);
+        let fresh_since = self.term.fresh_since.max(excused_at);
+        let delay = probe.map_or(RESUME_TIME, |it| {
+            RESUME_TIME.max(it.round() * it.config.fall)
+        });
+        Some(decide(Case {
+            lasted: now - fresh_since.map_or(finding.since, |at| at.max(finding.since)),
+            is_excused: is_excused || fresh_since.is_some_and(|at| now - at < delay),
+            ..self.case(unit, fault, holding)
+        }))
+    }
+
+    fn handle(&mut self, finding: &Finding, holding: &Holding, now: Instant) -> Option<Decision> {
+        let unit = &finding.unit;
+        let action = self.judge(finding, holding, now)?;
+        let cannot_restart = !self.term.stopping.is_empty()
+            || !self.evidence.services.iter().any(|it| {
+                it.phase != Phase::Stopped
+                    && (it.unit == *unit || Some(&it.unit) != self.replica.as_ref())
+            });
+        if action == Action::Wait || action == Action::Restart && cannot_restart {
+            return None;
         }
 
-        let why = if has_moved {
-            "it has also failed on the previous primary"
-        } else {
-            "no other node can take over"
+        let what = match finding.fault? {
+            Fault::CrashLoop => return Some(Decision::Move(format!("{unit} (crash loop)"))),
+            Fault::Hung | Fault::Busy => "hung",
+            Fault::Died => "no processes",
+            Fault::Starting { .. } => "timeout",
+            Fault::Failed | Fault::Unanswered | Fault::Rejected => "exit-code",
         };
-        tracing::warn!(
-            "{}: restarting {failure} in place, because {why}",
-            self.group
-        );
-        self.term.restarts += 1;
-        None
-    }
-
-    /// Finds a loop that is still going on. A service that has been repaired while it could not move stays.
-    fn crash_loop(&mut self, holding: Holding, now: Instant) -> Option<String> {
-        let mut crashes = self.term.crashes.iter();
-        let (unit, _) =
-            crashes.find(|(_, crashes)| crashes.is_loop() && now - crashes.last < SCAN_INTERVAL)?;
-        self.term.loop_has_stayed |= !holding.has_successor;
-
-        let is_early = self.term.began.is_some_and(|at| now - at < RECOVERY_TIME);
-        let awaits_recovery = self.term.loop_has_stayed && is_early && self.services.len() > 1;
-        (holding.has_successor && !awaits_recovery).then(|| format!("{unit} (crash loop)"))
-    }
-
-    fn find_reasons(&self, now: Instant) -> Vec<Reason> {
-        let mut reasons = Vec::new();
-        let mut stalls: Vec<&Stall> = self.term.stopping.iter().map(|it| &it.stall).collect();
-        stalls.extend(self.stalls_of(REPORT_AFTER, now));
-        stalls.extend(
-            self.stalls_of(SCAN_INTERVAL, now)
-                .filter(|it| matches!(it.symptom, Symptom::Died { .. })),
-        );
-        stalls.sort_by_key(|stall| (&stall.unit, !stall.is_failure()));
-        stalls.dedup_by_key(|stall| &stall.unit);
-
-        for stall in stalls {
-            let cause = match stall.symptom {
-                Symptom::Died { was_server: true } => Cause::NotServing,
-                _ if !self.fails_over_on_hang => Cause::Notice,
-                Symptom::Hung(_) => Cause::NotServing,
-                Symptom::Busy(Port::Udp(_)) => Cause::Notice,
-                Symptom::Busy(_) | Symptom::Starting(_) | Symptom::Died { .. } => {
-                    Cause::ServiceFault
-                }
-            };
-            reasons.push(Reason::new(cause, stall.describe()));
+        let failure = format!("{unit} ({what})");
+        self.begin_stop(finding, now);
+        if self.evidence.probe(unit).is_some() {
+            self.limit_stops(now);
         }
 
-        let crashes = self
-            .term
-            .crashes
-            .iter()
-            .filter(|(_, crashes)| crashes.are_recent(now));
+        if action == Action::Move {
+            return Some(Decision::Move(failure));
+        }
+        if holding.has_successor || holding.suspects(unit) {
+            tracing::warn!("{}: restarting {failure}; it {HAS_FOLLOWED}", self.group);
+            return None;
+        }
+        Some(Decision::NoSuccessor(failure))
+    }
+
+    fn unreported_failure(&mut self, now: Instant) -> Option<Decision> {
+        let mut units = self.term.unreported.iter();
+        let unit = units
+            .find(|(_, at)| now - **at >= REPORT_TIMEOUT)?
+            .0
+            .clone();
+        self.term.unreported.remove(&unit);
+        let result = self.evidence.service(&unit)?.failure.as_ref()?;
+        Some(Decision::Failed(format!("{unit} ({result})")))
+    }
+
+    /// Returns the reported findings, with the most severe one of each unit.
+    fn reported(&self) -> impl Iterator<Item = (&String, &Reason)> {
+        let all = self.term.causes.iter().chain(&self.term.findings);
+        let mut all = Vec::from_iter(all.filter_map(|it| Some((&it.unit, it.reason.as_ref()?))));
+        all.sort_by_key(|(unit, it)| (*unit, it.is_advisory(), it.cause != Cause::NotServing));
+        all.dedup_by_key(|(unit, _)| *unit);
+        all.into_iter()
+    }
+
+    pub fn faulty_units(&self) -> impl Iterator<Item = &String> {
+        self.reported()
+            .filter_map(|(unit, reason)| (!reason.is_advisory()).then_some(unit))
+    }
+
+    fn find_reasons(&self, holding: &Holding) -> Vec<Reason> {
+        let mut reasons = Vec::from_iter(self.reported().map(|(_, reason)| reason.clone()));
+        let followed = self
+            .faulty_units()
+            .filter(|unit| holding.suspects(unit) && !holding.is_stopping);
         reasons.extend(
-            crashes.map(|(unit, crashes)| Reason::new(Cause::ServiceFault, crashes.describe(unit))),
+            followed.map(|unit| Reason::new(Cause::ServiceFault, format!("{unit} {HAS_FOLLOWED}"))),
         );
-        if let Err(error) = &self.stalls {
-            let cause = if self.fails_over_on_hang {
+
+        if let Some(error) = &self.scan_error {
+            let cause = if self.evidence.fails_over_on_hang {
                 Cause::ServiceFault
             } else {
                 Cause::Notice
             };
-            reasons.push(Reason::new(
-                cause,
-                format!("cannot list sockets to detect a hang: {error} (modprobe tcp_diag)"),
-            ));
+            let text = format!("cannot list sockets to detect a hang: {error} (modprobe tcp_diag)");
+            reasons.push(Reason::new(cause, text));
         }
         reasons
     }
 
-    fn find_recoveries(&self, holding: Holding, now: Instant) -> Vec<Recovery> {
+    fn find_recoveries(&self, holding: &Holding, now: Instant) -> Vec<Recovery> {
+        let evidence = &self.evidence;
         let may_restart = !holding.is_paused && !holding.is_stopping;
         let mut recoveries = Vec::new();
-
-        for service in self
-            .services
-            .iter()
-            .filter(|service| service.phase != Phase::Stopped)
-        {
-            let stopping = self
-                .term
-                .stopping
-                .iter()
-                .find(|it| it.stall.invocation == service.invocation);
-            let crashes = self
-                .term
-                .crashes
-                .get(&service.unit)
-                .filter(|_| service.crash.is_some());
-            // Once a loop is certain and cannot move, the unit's own delay applies again, up to a minute.
-            let delay = |crashes: &Crashes| match crashes.is_loop() && !holding.has_successor {
-                true => FAIL_AFTER_MAX - RESTART_DELAY_MAX,
-                false => RESTART_DELAY_MAX + SCAN_INTERVAL / 2,
-            };
-            let is_overdue = crashes.is_some_and(|crashes| now - crashes.last >= delay(crashes));
-
-            let needs_restart = may_restart
-                && service.phase != Phase::InTransition
-                && (stopping.is_some() || is_overdue);
-            let needs_kill = stopping.is_some_and(|it| now - it.since >= STOP_TIMEOUT);
-            let actions = [
-                needs_restart.then_some(RecoveryAction::Restart),
-                needs_kill.then_some(RecoveryAction::Kill),
-            ];
-            recoveries.extend(actions.into_iter().flatten().map(|action| Recovery {
+        let mut request = |service: &Service, action| {
+            recoveries.push(Recovery {
                 group: self.group.clone(),
                 unit: service.unit.clone(),
                 invocation: service.invocation.clone(),
                 action,
-            }));
+            })
+        };
+
+        for service in evidence
+            .services
+            .iter()
+            .filter(|it| it.phase != Phase::Stopped)
+        {
+            let unit = &service.unit;
+            let stopping = self.term.stopping.get(&service.invocation);
+            let is_overdue = evidence.crashes.get(unit).is_some_and(|crashes| {
+                let stays = crashes.is_loop()
+                    && decide(self.case(unit, Fault::CrashLoop, holding)) != Action::Move;
+                let delay = if stays {
+                    LOOP_DELAY_MAX
+                } else {
+                    RESTART_DELAY_MAX
+                };
+                service.phase == Phase::AwaitingRestart
+                    && now - crashes.last >= delay
+                    && !evidence.is_excused(unit, false, now)
+                    && service.crash.is_some()
+            });
+
+            if may_restart
+                && service.phase != Phase::InTransition
+                && (stopping.is_some() || is_overdue)
+            {
+                request(service, RecoveryAction::Restart);
+            }
+            if matches!(stopping, Some(Some(kill_at)) if now >= *kill_at) {
+                request(service, RecoveryAction::Kill);
+            }
+        }
+        for (service, stall) in evidence.stalls() {
+            if let Symptom::UnknownSocket(wanted) = stall.symptom {
+                request(service, RecoveryAction::ListSockets { wanted });
+            }
         }
         recoveries
     }
 
     pub fn uptime(&self, unit: &str) -> Option<Duration> {
-        let service = self.services.iter().find(|service| service.unit == unit)?;
-        matches!(service.phase, Phase::Running | Phase::Exited).then(|| service.age())
+        let service = self.evidence.service(unit)?;
+        service.is_active().then(|| service.age(Instant::now()))
     }
 
     pub fn reasons(&self) -> &[Reason] {
@@ -361,28 +476,51 @@ impl Supervisor {
         &self.term.recoveries
     }
 
-    /// Returns for how long clients may have waited for the services that are being stopped.
-    pub fn unanswered_for(&self) -> Option<Duration> {
-        self.term
-            .stopping
-            .iter()
-            .map(|it| it.stall.since.elapsed() + SCAN_INTERVAL)
-            .max()
+    /// Returns whether a service has crashed and is not back, or keeps its first clients waiting.
+    pub fn is_down(&self, now: Instant) -> bool {
+        let evidence = &self.evidence;
+        let has_crashed = |it: &Service| {
+            evidence
+                .crashes
+                .get(&it.unit)
+                .is_some_and(|crashes| it.entered < Some(crashes.last) && !it.is_active())
+        };
+        evidence.services.iter().any(has_crashed)
+            || evidence.probes.is_empty()
+                && evidence.stalls().any(|(_, it)| {
+                    matches!(it.symptom, Symptom::Starting(_)) && now - it.since > SCAN_INTERVAL * 2
+                })
     }
 
-    /// Returns whether `unit` is a worker that has exited cleanly and will run again. In a group with clients, another
-    /// service must be serving them.
-    pub fn is_between_runs(&self, unit: &str, has_clients: bool) -> bool {
-        let is_resting = |it: &Service| {
-            it.unit == unit && it.phase == Phase::AwaitingRestart && it.crash.is_none()
+    /// Returns whether it is too early to tell that a service which had failed is up.
+    pub fn is_on_probation(&self) -> bool {
+        self.term.is_on_probation
+    }
+
+    /// Returns for how long clients may have waited for the services that are being stopped.
+    pub fn unanswered_for(&self) -> Option<Duration> {
+        let waited = |it: &Finding| {
+            it.since.elapsed()
+                + self
+                    .evidence
+                    .probe(&it.unit)
+                    .map_or(SCAN_INTERVAL, WatchedProbe::round)
         };
+        self.term.causes.iter().map(waited).max()
+    }
+
+    /// Returns whether `unit` is a probe that is trying again, or a worker that has exited cleanly and will run again.
+    /// In a group with clients, another service must be serving them.
+    pub fn is_between_runs(&self, unit: &str, has_clients: bool) -> bool {
+        let evidence = &self.evidence;
         let is_running = |it: &Service| it.phase == Phase::Running;
-        let runs_again = self
-            .services
-            .iter()
-            .any(|it| it.unit == unit && is_running(it));
-        runs_again
-            || self.services.iter().any(is_resting)
-                && (!has_clients || self.services.iter().any(is_running))
+        let is_served = !has_clients || evidence.services.iter().any(is_running);
+        let is_resting = |it: &Service| it.phase == Phase::AwaitingRestart && it.crash.is_none();
+        evidence
+            .service(unit)
+            .is_some_and(|it| is_running(it) || is_resting(it) && is_served)
+            || evidence
+                .probe(unit)
+                .is_some_and(|it| it.state.phase != Phase::Stopped)
     }
 }

@@ -1,8 +1,11 @@
+mod situations;
+
 use super::progress::{Progress, Sample};
 use super::queue::Queue;
 use super::state::{Phase, Service};
-use super::supervisor::{Holding, Supervisor};
-use hotspare_address::queues::Port;
+use super::supervisor::{Decision, Holding, Supervisor, unit_hash};
+use hotspare_address::queues::{Connection, Port};
+use hotspare_config::Config;
 use hotspare_core::Epoch;
 use hotspare_core::eligibility::Cause;
 use hotspare_ipc::strays::RecoveryAction;
@@ -14,6 +17,8 @@ struct Primary {
     supervisor: Supervisor,
     progress: Progress,
     service: Service,
+    /// Probes, and members that start before the service.
+    others: Vec<Service>,
     holding: Holding,
     now: Instant,
     age: Duration,
@@ -21,8 +26,12 @@ struct Primary {
 
 impl Primary {
     fn new(fails_over_on_hang: bool) -> Primary {
+        let text = include_str!("../../../../kdl-examples/workloads/nginx.kdl");
+        let mut group = Config::parse("", text).unwrap().groups.remove(0);
+        group.fails_over_on_hang = Some(fails_over_on_hang);
         let mut primary = Primary {
-            supervisor: Supervisor::new("web", fails_over_on_hang),
+            supervisor: Supervisor::new(&group, None),
+            others: Vec::new(),
             progress: Progress::default(),
             service: Service {
                 unit: "web.service".into(),
@@ -34,19 +43,21 @@ impl Primary {
                 is_stopping: false,
                 is_paused: false,
                 has_successor: true,
-                peer_hung_at: None,
+                suspects: Vec::new(),
             },
             now: Instant::now(),
             age: Duration::ZERO,
         };
         primary.restart();
-        primary.step(tcp(0, 0..0));
+        primary.step(holding(0));
+        primary.step(idle(0));
         primary
     }
 
     fn restart(&mut self) {
         self.service.invocation.push('1');
         self.age = Duration::ZERO;
+        self.service.entered = Some(self.now + Duration::from_secs(1));
         self.service.phase = Phase::Running;
         self.service.crash = None;
         self.service.came_up = true;
@@ -62,14 +73,18 @@ impl Primary {
         self.now += Duration::from_secs(1);
         let sample = Sample {
             age: self.age,
+            has_failing_probe: self.others.iter().any(|it| it.error.is_some()),
             ..sample
         };
         self.age += Duration::from_secs(1);
-        self.supervisor
-            .set_services(vec![self.service.clone()], self.now);
+        self.supervisor.set_services(
+            [vec![self.service.clone()], self.others.clone()].concat(),
+            self.now,
+        );
         self.supervisor
             .set_stalls(Ok(self.progress.update(&self.service, sample, self.now)));
-        let fails_over = self.supervisor.poll(Some(self.holding), self.now).is_some();
+        let decision = self.supervisor.poll(Some(self.holding.clone()), self.now);
+        let fails_over = matches!(decision, Some(Decision::Move(_)));
         self.holding.is_stopping |= fails_over;
         fails_over
     }
@@ -123,13 +138,25 @@ fn hung(_: u64) -> Sample {
     tcp(1, 0..1)
 }
 
+/// One client is accepted, and another one waits.
+fn holding(_: u64) -> Sample {
+    downloading(0)
+}
+
 fn downloading(second: u64) -> Sample {
     sample(
         Port::Tcp(80),
         Queue {
             length: 1,
             waiting: [0].into(),
-            accepted: [(9, second)].into(),
+            accepted: [(
+                9,
+                Connection {
+                    written: second,
+                    ..Connection::default()
+                },
+            )]
+            .into(),
         },
     )
 }
@@ -210,15 +237,8 @@ fn an_unread_udp_socket_is_a_hang_unless_the_server_computes() {
 #[test]
 fn a_start_may_take_its_timeout_and_a_reload_is_no_hang() {
     let mut primary = Primary::new(true);
-    primary.service.sockets = vec!["[::]:80".parse().unwrap()];
-    assert_eq!(primary.run(300, hung), Some(89));
-    assert_eq!(
-        Primary::new(true).run(300, |second| Sample {
-            cpu_time: second * 500_000,
-            ..hung(second)
-        }),
-        Some(89)
-    );
+    primary.restart();
+    assert_eq!(primary.run(300, hung), Some(90));
 
     let mut primary = Primary::new(true);
     primary.service.phase = Phase::InTransition;
@@ -230,17 +250,17 @@ fn a_hang_that_follows_the_group_restarts_in_place() {
     let mut primary = Primary::new(true);
     primary.holding = Holding {
         epoch: Epoch(2),
-        peer_hung_at: Some(primary.now),
+        suspects: vec![unit_hash("web.service")],
         ..primary.holding
     };
     for _ in 0..20 {
         assert_eq!(primary.run(61, hung), None);
         assert_eq!(primary.actions()[0], RecoveryAction::Restart);
         primary.restart();
-        primary.run(60, idle);
+        primary.run(90, idle);
     }
 
-    primary.run(600, idle);
+    primary.holding.suspects.clear();
     assert_eq!(primary.run(60, hung), Some(20), "a later hang is unrelated");
 }
 
@@ -317,6 +337,7 @@ fn only_long_running_processes_of_a_oneshot_are_missed() {
 #[test]
 fn a_server_that_has_closed_a_connection_is_not_starting() {
     let mut primary = Primary::new(true);
+    primary.restart();
     primary.run(10, idle);
     let spins = |second| Sample {
         cpu_time: second * 500_000,

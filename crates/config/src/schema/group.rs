@@ -19,6 +19,7 @@ pub struct RawGroup {
     pub failback: Option<Spanned<String>>,
     pub health: Option<Spanned<String>>,
     pub on_hang: Option<Spanned<String>>,
+    pub busy_timeout: Option<Spanned<Duration>>,
     pub boot_grace: Option<Spanned<Duration>>,
     pub hold_down: Option<Spanned<Duration>>,
     pub moves_per_hour: Option<Spanned<i128>>,
@@ -190,6 +191,9 @@ const SETTINGS: &[Setting] = &[
     }),
     once("hostname", |group, line| {
         group.hostname = line.word("one host name")
+    }),
+    once("busy-timeout", |group, line| {
+        group.busy_timeout = line.parse(duration_argument)
     }),
     once("on-hang", |group, line| {
         group.on_hang = line.word("\"warn\" or \"failover\"")

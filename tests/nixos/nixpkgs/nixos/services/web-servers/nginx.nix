@@ -40,7 +40,7 @@ let
         "scgi"
         "uwsgi"
       ]}
-      ${concatAttrs cfg.virtualHosts serverBlock}
+      ${concatAttrs cfg.virtualHosts serverBlock}${cfg.appendHttpConfig}
     }
   '';
   command = "${pkgs.nginx}/bin/nginx -c '${configFile}'";
@@ -48,6 +48,7 @@ in
 {
   options.services.nginx = {
     enable = option types.bool false;
+    appendHttpConfig = option types.lines "";
     virtualHosts = option (types.attrsOf (types.submodule virtualHost)) { localhost = { }; };
   };
 

@@ -1,0 +1,186 @@
+//! When a group moves, for situations that involve clients, probes and other members.
+
+use super::*;
+use nix::errno::Errno;
+
+impl Primary {
+    /// Returns a primary that has served for a long time.
+    fn settled() -> Primary {
+        let mut primary = Primary::new(true);
+        primary.run(200, idle);
+        primary
+    }
+
+    fn add(&mut self, unit: &str, phase: Phase) -> &mut Service {
+        self.others = vec![Service {
+            unit: unit.into(),
+            phase,
+            entered: Some(self.now - Duration::from_secs(100)),
+            left: Some(self.now),
+            was_stopped: phase == Phase::Stopped,
+            ..Service::default()
+        }];
+        &mut self.others[0]
+    }
+
+    fn pass_probe(&mut self) {
+        self.add("cluster-probe-1.service", Phase::Running);
+    }
+
+    fn fail_probe(&mut self, errno: Errno) {
+        self.add("cluster-probe-1.service", Phase::InTransition)
+            .error = Some((errno, "no".into()));
+    }
+
+    /// Crashes the service every two seconds, and returns the second in which the group moves.
+    fn crash_for(&mut self, seconds: u64) -> Option<u64> {
+        (0..seconds).find(|second| {
+            match second % 2 {
+                0 => self.exit(Some("exit-code")),
+                _ => self.restart(),
+            }
+            self.step(idle(0))
+        })
+    }
+}
+
+fn stopped(_: u64) -> Sample {
+    Sample {
+        is_suspended: true,
+        ..holding(0)
+    }
+}
+
+fn reserved(_: u64) -> Sample {
+    Sample {
+        has_own_network: true,
+        ..hung(0)
+    }
+}
+
+/// The server accepts every client and answers none. Each gives up after a second.
+fn deadlocked(second: u64) -> Sample {
+    let client = |id| {
+        (
+            id,
+            Connection {
+                read: 80,
+                written: 0,
+                is_closed: id < second,
+            },
+        )
+    };
+    sample(
+        Port::Tcp(80),
+        Queue {
+            accepted: (0..=second).map(client).collect(),
+            ..Queue::default()
+        },
+    )
+}
+
+#[test]
+fn a_group_moves_only_on_good_evidence() {
+    type Prepare = fn(&mut Primary);
+    type Row = (&'static str, Prepare, fn(u64) -> Sample, Option<u64>);
+    let nothing: Prepare = |_| {};
+    let late: Prepare = |it| it.fail_probe(Errno::ETIMEDOUT);
+    let rejected: Prepare = |it| it.fail_probe(Errno::EPROTO);
+    let migrating: Prepare = |it| {
+        it.service.start_timeout = Duration::from_secs(600);
+        it.restart();
+        it.fail_probe(Errno::ECONNREFUSED);
+    };
+    let maintained: Prepare = |it| _ = it.add("db.service", Phase::Stopped);
+    let silent: Prepare = |it| _ = it.add("cluster-probe-1.service", Phase::InTransition);
+
+    let rows: [Row; 14] = [
+        ("long request", nothing, holding, Some(300)),
+        ("stopped with a client", nothing, stopped, Some(20)),
+        ("passing probe", Primary::pass_probe, hung, None),
+        ("stopped, probed", Primary::pass_probe, stopped, Some(20)),
+        ("published port", Primary::restart, reserved, None),
+        ("early listener", Primary::restart, hung, Some(90)),
+        ("migration", migrating, idle, Some(600)),
+        ("error page", rejected, holding, Some(4)),
+        ("probe of a busy server", late, holding, Some(300)),
+        ("probe during a download", late, downloading, None),
+        ("probe of a stopped server", late, stopped, Some(4)),
+        ("probe of a deadlock", late, deadlocked, Some(4)),
+        ("probe without a result", silent, idle, Some(99)),
+        ("stopped database", maintained, hung, None),
+    ];
+    for (name, prepare, sample, moves_at) in rows {
+        let mut primary = Primary::settled();
+        prepare(&mut primary);
+        assert_eq!(primary.run(1000, sample), moves_at, "{name}");
+
+        let mut primary = Primary::settled();
+        prepare(&mut primary);
+        primary.holding.suspects = ["web.service", "cluster-probe-1.service"]
+            .map(unit_hash)
+            .into();
+        assert_eq!(primary.run(1000, sample), None, "{name}, after a move");
+        if ["early listener", "migration"].contains(&name) {
+            assert_eq!(primary.actions(), [], "{name}");
+            assert!(
+                primary
+                    .supervisor
+                    .reasons()
+                    .iter()
+                    .any(|it| it.text.contains("the group stays"))
+            );
+        }
+    }
+}
+
+#[test]
+fn crashes_count_only_once_the_other_members_run() {
+    for phase in [Phase::Stopped, Phase::InTransition] {
+        let mut primary = Primary::settled();
+        primary.add("db.service", phase);
+        assert_eq!(primary.crash_for(600), None);
+        primary.add("db.service", Phase::Running);
+        assert_eq!(primary.crash_for(600), Some(12));
+    }
+}
+
+#[test]
+fn a_member_that_stops_with_the_faulty_one_is_not_in_maintenance() {
+    let mut primary = Primary::settled();
+    primary.add("bound.service", Phase::Stopped).needs = vec!["web.service".into()];
+    assert_eq!(primary.crash_for(600), Some(12));
+}
+
+#[test]
+fn discarded_evidence_must_be_collected_again() {
+    let mut primary = Primary::settled();
+    assert_eq!(primary.run(19, hung), None);
+    primary.supervisor.discard_evidence(primary.now);
+    assert_eq!(primary.run(60, hung), Some(19));
+
+    let mut primary = Primary::settled();
+    primary.holding.is_paused = true;
+    primary.fail_probe(Errno::EPROTO);
+    assert_eq!(primary.run(60, idle), None);
+    primary.holding.is_paused = false;
+    assert_eq!(primary.run(60, idle), Some(8));
+}
+
+#[test]
+fn one_hung_worker_of_a_shared_port_is_reported() {
+    let others_serve = |second| {
+        let accepted = [(second + 1, Connection::default())].into();
+        sample(
+            Port::Tcp(80),
+            Queue {
+                length: 1,
+                waiting: [0].into(),
+                accepted,
+            },
+        )
+    };
+    let mut primary = Primary::settled();
+    assert_eq!(primary.run(600, others_serve), None);
+    assert_eq!(primary.causes(), [Cause::ServiceFault]);
+}
