@@ -182,6 +182,9 @@ impl GroupDriver {
 
     /// Records that `what` failed permanently.
     pub fn give_up(&mut self, what: String) -> Option<Input> {
+        if self.lease.is_suspended() {
+            return None; // failed units are checked when the group resumes
+        }
         let now = clock::now();
         let units = restartable_units(&self.config, &what).unwrap_or_default();
         self.record_failure(what);

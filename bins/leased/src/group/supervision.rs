@@ -42,7 +42,7 @@ impl GroupDriver {
         Some(Holding {
             epoch: self.lease_term?.value.epoch,
             is_stopping: self.is_handing_over(),
-            is_paused: self.leaves_failures_to_operator(),
+            is_paused: self.leaves_failures_to_operator() || self.lease.is_suspended(),
             has_successor: self.has_successor_since(None),
             suspects: self.peers.faulty_units(),
         })
