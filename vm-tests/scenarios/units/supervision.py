@@ -5,7 +5,7 @@ import os
 
 from fixtures.situations import Situation, run_batch
 
-BATCH_SIZE = 10
+BATCH_SIZE = 14
 # A file /run/NAME.FLAG has its effect until its modification time.
 APPLICATION = """
 import os, time
@@ -29,13 +29,15 @@ FILES = {
     "etc/resolv.conf": "",
 }
 PROBE = "http://127.0.0.1:@PORT/"
-STAYS = "(! hotspare status -v) | grep '@NAME.* also failed on the previous primary'"
+STAYS = "(! hotspare status -v) | grep '@NAME.* also faulty on the previous primary'"
 DATABASE = "RuntimeDirectory=@NAME\nExecStart=sleep infinity"
 WORKER = "ExecStart=sh -c 'while sleep 1; test -d /run/@NAME; do :; done; exit 1'"
 BREAKS = "ExecStart=sh -c 'sleep 1; test ! -e /run/@NAME.broken && exec sleep infinity'\nRestart=always\nRestartSec=3"
 PHP = {"": "Type=notify\nExecStart=php-fpm8.4 -F -y /etc/@NAME.conf"}
 POOL = "[global]\nerror_log=syslog\n[www]\nuser=www-data\nlisten=/run/@NAME.sock\nlisten.mode=0666\npm=static\npm.max_children=2\n"
 FASTCGI = "include /etc/nginx/fastcgi_params; fastcgi_param SCRIPT_FILENAME /opt/page.php; fastcgi_pass unix:/run/@NAME.sock;"
+# nspawn mounts these read-only, although they belong to the machine's own network namespace.
+NETWORK_SYSCTLS = "mount -o bind,rw /proc/sys/net /proc/sys/net\nExecStartPre=mount -o remount,bind,rw /proc/sys/net"
 UPGRADE = r"""mkdir -p /root/db/DEBIAN; cd /root/db/DEBIAN
 printf 'Package: db\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: db\n' > control
 printf '#!/bin/sh\nsystemctl stop @NAME; sleep 40\n' > prerm
@@ -92,7 +94,7 @@ SITUATIONS = [
     Situation("dns", {"": "ExecStart=dnsmasq -k -C /etc/@NAME.conf"}, f"{hold(23)}; for _ in $(seq 15); do host -p @PORT -t A a.test $HOST; sleep 3; done",
               file="port=@PORT\nno-resolv\nhost-record=a.test,192.0.2.9\n", ready="within 20 host -p @PORT -t A a.test $HOST"),
     # A client that comes before the firewall rules, or bypasses them, stays in the queue of Podman's listener.
-    Situation("podman", {"": "Delegate=yes\nTimeoutStartSec=20\nExecStart=podman --storage-driver=vfs --cgroup-manager=cgroupfs run --rm --cgroups=split "
+    Situation("box", {"": f"Delegate=yes\nTimeoutStartSec=20\nExecStartPre={NETWORK_SYSCTLS}\nExecStart=podman --storage-driver=vfs --cgroup-manager=cgroupfs run --rm --cgroups=split "
                              "--privileged --ulimit=host -p @PORT:80 -v /usr/bin/busybox:/busybox --rootfs /opt/box /busybox httpd -f"},
               "nft 'add table ip bypass; add chain ip bypass out { type filter hook output priority raw; }; add rule ip bypass out ip daddr 127.0.0.9 notrack'; "
               "nc -z 127.0.0.9 @PORT; sleep 45; ss -Hltn 'sport = :@PORT' | awk '$2 > 0' | grep .; get"),

@@ -112,7 +112,7 @@ impl GroupDriver {
         {
             format!("{unit} is restarted once the other units run")
         } else if self.holding()?.suspects(unit) {
-            format!("{unit} also failed on the previous primary, so it is restarted here")
+            format!("{unit} was also faulty on the previous primary, so it is restarted here")
         } else {
             self.recovery.last_restart?;
             "no other node can take over, so it is restarted here".into()

@@ -36,6 +36,8 @@ pub struct WatchedProbe {
     pub state: Service,
     /// When it began to fail, or to start.
     pub failing_since: Option<Instant>,
+    /// The last error since then, which a new run has not repeated yet.
+    pub last_error: Option<(Errno, String)>,
 }
 
 impl WatchedProbe {
@@ -57,11 +59,14 @@ impl WatchedProbe {
         before_fall.max(self.state.entered)
     }
 
-    /// The kernel completes a TCP handshake even for a hung server.
-    fn shows_progress(&self) -> bool {
-        self.state.is_active()
-            && self.failing_since.is_none()
-            && !matches!(self.config.kind, ProbeKind::Tcp(_))
+    /// Returns when it last showed progress. The kernel completes a TCP handshake even for a hung server.
+    fn progressed(&self, now: Instant) -> Option<Instant> {
+        let at = if self.state.is_active() {
+            Some(self.failing_since.unwrap_or(now))
+        } else {
+            self.last_pass()
+        };
+        at.filter(|_| !matches!(self.config.kind, ProbeKind::Tcp(_)))
     }
 }
 
@@ -114,21 +119,23 @@ impl Evidence {
 
     fn rate_stall(&self, service: &Service, stall: &Stall, now: Instant) -> Option<Finding> {
         let timeout = service.start_timeout;
+        let has_died = matches!(stall.symptom, Symptom::Died { .. });
+        let is_signal = matches!(stall.symptom, Symptom::Suspended(_));
+        let probes = self.probes.iter().filter(|_| !has_died && !is_signal);
+        let probed = probes.filter_map(|it| it.progressed(now)).max();
+
         let (fault, cause) = match stall.symptom {
             Symptom::Died { was_server: true } => (Some(Fault::Died), Cause::NotServing),
             _ if !self.fails_over_on_hang => (None, Cause::Notice),
             Symptom::Suspended(_) => (Some(Fault::Hung), Cause::NotServing),
             Symptom::Busy(Port::Udp(_)) => (None, Cause::Notice),
-            _ if self.probes.iter().any(WatchedProbe::shows_progress) => {
-                (None, Cause::ServiceFault)
-            }
+            _ if probed == Some(now) => (None, Cause::ServiceFault),
             Symptom::Hung(_) => (Some(Fault::Hung), Cause::NotServing),
             Symptom::Busy(_) => (Some(Fault::Busy), Cause::ServiceFault),
             Symptom::Starting(Some(_)) => (Some(Fault::Starting { timeout }), Cause::ServiceFault),
             _ => (None, Cause::ServiceFault),
         };
 
-        let has_died = matches!(stall.symptom, Symptom::Died { .. });
         let delay = if has_died {
             SCAN_INTERVAL
         } else {
@@ -137,9 +144,9 @@ impl Evidence {
         Some(Finding {
             unit: stall.unit.clone(),
             fault: fault.filter(|_| self.fails_over_on_hang),
-            since: stall.progressed,
+            since: probed.map_or(stall.progressed, |at| at.max(stall.progressed)),
             reason: (now - stall.since >= delay).then_some(Reason::new(cause, stall.describe()?)),
-            is_signal: matches!(stall.symptom, Symptom::Suspended(_)),
+            is_signal,
         })
     }
 
@@ -152,8 +159,8 @@ impl Evidence {
             ..
         } = probe;
         let failing_since = probe.failing_since.filter(|_| !state.is_active())?;
-        let (errno, why) = state
-            .error
+        let (errno, why) = probe
+            .last_error
             .clone()
             .unwrap_or((Errno::EPROTO, "no result yet".into()));
 

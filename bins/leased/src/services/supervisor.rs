@@ -25,7 +25,6 @@ const RESUME_TIME: Duration = Duration::from_secs(3);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A service that has crashed, here or on the previous primary, is up once it has run for this long.
 const PROBATION: Duration = Duration::from_secs(5);
-const HAS_FOLLOWED: &str = "also failed on the previous primary, so the group stays";
 
 /// Returns the name of a unit in the reports between nodes.
 pub fn unit_hash(unit: &str) -> u32 {
@@ -96,6 +95,7 @@ impl Supervisor {
             config: it.clone(),
             state: Service::default(),
             failing_since: None,
+            last_error: None,
         });
         Self {
             group: group.name.clone(),
@@ -134,6 +134,8 @@ impl Supervisor {
             let is_failing = probe.state.phase != Phase::Stopped
                 && (!probe.state.is_active() || probe.state.error.is_some());
             probe.failing_since = is_failing.then(|| probe.failing_since.unwrap_or(now));
+            let error = probe.state.error.clone().or(probe.last_error.take());
+            probe.last_error = error.filter(|_| is_failing);
         }
 
         for service in services.iter().filter(|_| self.term.epoch.is_some()) {
@@ -359,7 +361,10 @@ impl Supervisor {
             return Some(Decision::Move(failure));
         }
         if holding.has_successor || holding.suspects(unit) {
-            tracing::warn!("{}: restarting {failure}; it {HAS_FOLLOWED}", self.group);
+            tracing::warn!(
+                "{}: restarting {failure} in place, because it has also failed on the previous primary",
+                self.group
+            );
             return None;
         }
         Some(Decision::NoSuccessor(failure))
@@ -395,9 +400,12 @@ impl Supervisor {
         let followed = self
             .faulty_units()
             .filter(|unit| holding.suspects(unit) && !holding.is_stopping);
-        reasons.extend(
-            followed.map(|unit| Reason::new(Cause::ServiceFault, format!("{unit} {HAS_FOLLOWED}"))),
-        );
+        reasons.extend(followed.map(|unit| {
+            Reason::new(
+                Cause::ServiceFault,
+                format!("{unit} was also faulty on the previous primary, so the group stays"),
+            )
+        }));
 
         if let Some(error) = &self.scan_error {
             let cause = if self.evidence.fails_over_on_hang {

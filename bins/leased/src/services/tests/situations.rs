@@ -184,3 +184,12 @@ fn one_hung_worker_of_a_shared_port_is_reported() {
     assert_eq!(primary.run(600, others_serve), None);
     assert_eq!(primary.causes(), [Cause::ServiceFault]);
 }
+
+#[test]
+fn one_failed_check_does_not_undo_the_progress_that_a_probe_has_shown() {
+    let mut primary = Primary::settled();
+    primary.pass_probe();
+    assert_eq!(primary.run(600, hung), None);
+    primary.others[0].error = Some((Errno::ETIMEDOUT, "late".into()));
+    assert_eq!(primary.run(10, hung), None);
+}
