@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// A server counts as busy for this long after it last worked for a client.
 const BUSY_TIME: Duration = Duration::from_secs(10);
+/// A connection that lasts longer than this is hardly that of a probe.
+const PATIENT_CLIENT: Duration = Duration::from_millis(1500);
 /// Microseconds of CPU time between two scans that show more than the timers of an idle process.
 const INITIALISING_CPU_TIME: u64 = 20_000;
 /// Processes that outlive their start command by this long are expected to keep running.
@@ -46,9 +48,10 @@ impl Sample {
     }
 }
 
-/// The clients that a server had when a probe began to fail, or when it last answered one.
+/// The clients that a server had around the time when a probe began to fail, or when it last answered one.
 struct Occupation {
-    clients: BTreeSet<u64>,
+    /// From when each of them counts.
+    clients: BTreeMap<u64, Instant>,
     since: Instant,
     has_answered: bool,
 }
@@ -193,12 +196,20 @@ impl Progress {
         let occupation = self
             .occupation
             .insert(earlier.unwrap_or_else(|| Occupation {
-                clients: open.clone(),
+                clients: open.iter().map(|id| (*id, now)).collect(),
                 since: now,
                 has_answered,
             }));
 
-        let is_occupied = !occupation.clients.is_disjoint(&open)
+        for id in open.iter().filter(|_| now - occupation.since < BUSY_TIME) {
+            occupation
+                .clients
+                .entry(*id)
+                .or_insert(now + PATIENT_CLIENT);
+        }
+
+        let mut clients = open.iter().filter_map(|id| occupation.clients.get(id));
+        let is_occupied = clients.any(|from| now >= *from)
             || !open.is_empty() && !self.waits.is_empty()
             || occupation.has_answered && now - occupation.since < BUSY_TIME;
         is_occupied.then_some(occupation.since)

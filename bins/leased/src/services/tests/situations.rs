@@ -79,6 +79,17 @@ fn deadlocked(second: u64) -> Sample {
     )
 }
 
+/// A client that keeps waiting arrives just after the stall has begun.
+fn joined(second: u64) -> Sample {
+    let mut sample = deadlocked(second);
+    let queue = sample.ports.get_mut(&Port::Tcp(80)).unwrap();
+    queue
+        .accepted
+        .entry(2)
+        .and_modify(|it| it.is_closed = false);
+    sample
+}
+
 #[test]
 fn a_group_moves_only_on_good_evidence() {
     type Prepare = fn(&mut Primary);
@@ -94,7 +105,7 @@ fn a_group_moves_only_on_good_evidence() {
     let maintained: Prepare = |it| _ = it.add("db.service", Phase::Stopped);
     let silent: Prepare = |it| _ = it.add("cluster-probe-1.service", Phase::InTransition);
 
-    let rows: [Row; 14] = [
+    let rows: [Row; 15] = [
         ("long request", nothing, holding, Some(300)),
         ("stopped with a client", nothing, stopped, Some(20)),
         ("passing probe", Primary::pass_probe, hung, None),
@@ -104,6 +115,7 @@ fn a_group_moves_only_on_good_evidence() {
         ("migration", migrating, idle, Some(600)),
         ("error page", rejected, holding, Some(4)),
         ("probe of a busy server", late, holding, Some(300)),
+        ("probe before a client", late, joined, Some(300)),
         ("probe during a download", late, downloading, None),
         ("probe of a stopped server", late, stopped, Some(4)),
         ("probe of a deadlock", late, deadlocked, Some(4)),
