@@ -115,6 +115,7 @@ fn describe(properties: &Unit, before: &Service) -> Service {
         crash: (has_ended && !is_clean).then(|| last.result.replace("success", "unknown")),
         came_up,
         remains_active: properties.value("RemainAfterExit"),
+        is_forking: properties.get("Type") == "forking",
         main_pid: properties.value("MainPID"),
         cgroup: cgroup::slice_directory(properties.get("Slice")).join(&unit),
         sockets: before.sockets.clone(),

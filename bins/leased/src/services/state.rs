@@ -33,6 +33,8 @@ pub struct Service {
     pub came_up: bool,
     /// `RemainAfterExit=`
     pub remains_active: bool,
+    /// Its start ends only after its initialisation. Some servers send `READY=1` before they load their application.
+    pub is_forking: bool,
     pub main_pid: u32,
     pub cgroup: PathBuf,
     /// The addresses on which socket units listen for it.

@@ -230,7 +230,8 @@ impl Supervisor {
 
         self.term.findings = findings;
         self.term.is_on_probation = self.evidence.services.iter().any(|it| {
-            (holding.suspects(&it.unit) || self.evidence.crashes.contains_key(&it.unit))
+            (holding.suspects(&it.unit) && !it.is_forking
+                || self.evidence.crashes.contains_key(&it.unit))
                 && it.age(now) < PROBATION
         });
         self.term.reasons = self.find_reasons(&holding);
