@@ -220,11 +220,15 @@ impl Guard {
             let step = due(clock::now(), &self.read_page(), self.incarnation);
             let until = match step {
                 Step::Wait(_) if self.addresses_removed => {
-                    if self.suspension.take().is_some() && !self.slice.thaw() {
-                        return self.kill_group(group, "cannot thaw the group");
+                    let mut text = "the lease was renewed in time; restoring the addresses";
+                    if let Some(suspension) = self.suspension.take() {
+                        if !self.slice.thaw() {
+                            return self.kill_group(group, "cannot thaw the group");
+                        }
+                        suspension.end();
+                        text = "the lease was renewed; resumed the group";
                     }
                     self.addresses_removed = false; // vip-claim puts the addresses back and announces them
-                    let text = "the lease was renewed in time; restoring the addresses";
                     log(
                         group,
                         &self.last,

@@ -4,9 +4,12 @@ use crate::remnants::{self, Thread};
 use crate::slice::Slice;
 use hotspare_core::Timestamp;
 use hotspare_core::lease::SUSPENSION_MAX;
+use hotspare_daemon::say_error;
 use hotspare_ipc::gate_files;
+use hotspare_os::files;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How often the page is read while the lease is overdue.
@@ -22,6 +25,8 @@ pub struct Suspension {
     uses_shared_storage: bool,
     detached_polls: u32,
     blocked_polls: u32,
+    /// The units whose commands could not start.
+    postponed: BTreeSet<String>,
 }
 
 impl Suspension {
@@ -32,6 +37,7 @@ impl Suspension {
             uses_shared_storage: remnants::can_act(slice),
             detached_polls: 0,
             blocked_polls: 0,
+            postponed: BTreeSet::new(),
         }
     }
 
@@ -78,8 +84,38 @@ impl Suspension {
             .filter_map(Thread::read)
         {
             if thread.field("PPid") == "1" && thread.field("Name") == systemd.field("Name") {
+                let cgroups = files::read_or_empty(format!("/proc/{}/cgroup", thread.id));
+                let unit = cgroups
+                    .split(['/', '\n'])
+                    .find(|it| it.ends_with(".service"));
                 let _ = kill(Pid::from_raw(thread.id), Signal::SIGKILL);
+                if let Some(unit) = unit
+                    && self.postponed.insert(unit.into())
+                {
+                    say_error!(
+                        "killed a command of {unit}, which cannot start while the group is suspended"
+                    );
+                }
             }
         }
+    }
+
+    /// Repeats the starts that had to fail, without waiting for systemd.
+    pub fn end(self) {
+        if self.postponed.is_empty() {
+            return;
+        }
+        let _ = std::thread::Builder::new()
+            .stack_size(256 << 10)
+            .spawn(move || {
+                for unit in &self.postponed {
+                    // The job mode keeps this from replacing a stop.
+                    if let Err(failure) =
+                        crate::systemd::run("start --no-block --job-mode=fail", &[unit])
+                    {
+                        say_error!("{failure}");
+                    }
+                }
+            });
     }
 }

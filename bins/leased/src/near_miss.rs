@@ -35,9 +35,10 @@ impl Renewal {
     }
 
     /// Returns the outage budget in seconds that survives an interruption as long as the gap, whenever it starts. A
-    /// lease tolerates 5/12 of its duration, and the budget is a tenth longer than the lease.
+    /// lease tolerates 5/12 of its duration, or 8/12 with a suspension. The budget is a tenth longer than the lease.
     fn sufficient_budget(self) -> u128 {
-        ((self.gap * 12 / 5).min(LEASE_MAX) * 11 / 10)
+        let tolerated = if self.may_suspend { 8 } else { 5 };
+        ((self.gap * 12 / tolerated).min(LEASE_MAX) * 11 / 10)
             .as_millis()
             .div_ceil(1000)
     }

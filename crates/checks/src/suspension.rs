@@ -25,7 +25,7 @@ pub fn check(config: &Config, groups: &[&Group], report: &mut Report) {
             (Some(false), _) => {}
             (Some(true), None) => report.passed(
                 "unit",
-                format!("{name} is suspended while the quorum is lost"),
+                format!("{name} has settings and units that allow a suspension"),
             ),
             (Some(true), Some(text)) => report.warn(
                 "unit",

@@ -15,12 +15,13 @@ def await_suspension():
 with subtest("it resumes, although systemd tried to start a job in it and the lease client was restarted"):
     with undisturbed(primary, standby, "nginx cluster-address-1"), blackout(witness, standby, primary, apart=0.5):
         await_suspension()
-        primary.wait_until_succeeds("(hotspare status || true) | grep suspended", timeout=10)
+        primary.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF.*suspended'", timeout=10)
         t.assertEqual(primary.execute("hotspare status --check")[0], 2)
-        primary.succeed("systemd-run -q --collect --no-block --slice=cluster-default touch /run/acted")
+        primary.succeed("systemd-run -q --no-block --slice=cluster-default touch /run/acted")
         primary.succeed("systemctl restart hotspare-leased", "systemctl daemon-reload", IS_FROZEN, timeout=20)
         primary.fail("test -e /run/acted")
     client.wait_until_succeeds(f"curl -sf -m 1 http://vip/who | grep -x {primary.name}")
+    primary.wait_for_file("/run/acted", timeout=10)
 
 with subtest("the backstop freezes the group of a hung gate, and kills it when it learns of a successor"):
     primary.succeed("systemctl kill -s STOP cluster-lease")

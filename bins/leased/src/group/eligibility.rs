@@ -221,7 +221,7 @@ impl GroupDriver {
         if self.lease.is_suspended() {
             add(
                 Cause::NotServing,
-                "the group is suspended until the quorum returns, for at most five minutes",
+                "the group is suspended here until the quorum returns, for at most five minutes",
             );
         }
         if has(Cause::NoQuorum) {

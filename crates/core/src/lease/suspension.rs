@@ -134,8 +134,7 @@ impl Lease {
         }
 
         let lease = self.config.timetable.lease;
-        let view = self.lease_view();
-        if view == LeaseView::Unknown {
+        if self.lease_view() == LeaseView::Unknown {
             self.suspension.blind_since.get_or_insert(self.now);
             return self.drop_bid();
         }
@@ -143,8 +142,12 @@ impl Lease {
             let outage = self.now.longest_since(since) + lease;
             self.suspension.head_start = Some(self.now.plus(outage.min(HEAD_START_MAX)));
         }
-        if matches!(view, LeaseView::Live(live) if live.left > lease / 2) {
-            self.suspension.head_start = None; // it renews again
+
+        // The holder's own voter has also granted the attempts that reached no other.
+        let grants = self.voters.values().filter_map(|view| view.live);
+        let fresh = grants.filter(|(_, until)| self.now.longest_until(*until) > lease / 2);
+        if fresh.count() >= self.majority() {
+            self.suspension.head_start = None;
         }
     }
 

@@ -8,6 +8,7 @@ use crate::snapshot::Snapshot;
 use crate::verdict::{Diagnosis, DiagnosisKind};
 use hotspare_config::{FenceProofKind, Group};
 use hotspare_core::eligibility::CandidateCondition;
+use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::status::voter::VotingState;
 use hotspare_ui::format::span;
@@ -43,7 +44,17 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Di
         .candidate(me)
         .filter(|node| node.failed.is_some())
         .map(CandidateState::problem);
-    let finding = finding.because(failed).because(reasons).because(waiting);
+    let own = state.candidate(me).and_then(|node| node.reasons.as_ref());
+    let halted = own
+        .into_iter()
+        .flatten()
+        .filter(|it| it.cause == Cause::NotServing)
+        .map(|it| it.text.clone());
+    let finding = finding
+        .because(halted)
+        .because(failed)
+        .because(reasons)
+        .because(waiting);
 
     silent.retain(|voter| voter != me);
     if silent.is_empty() {

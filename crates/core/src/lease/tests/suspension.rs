@@ -43,6 +43,27 @@ fn h16_the_term_resumes_although_the_standby_returns_first() {
 }
 
 #[test]
+fn h16_one_voters_grant_does_not_end_the_head_start() {
+    let mut cluster = after_blackout(1300);
+    let term = cluster.published(A).unwrap().value;
+    let renewal = ToVoter::Renew {
+        epoch: term.epoch,
+        incarnation: term.incarnation,
+        round: 0,
+    };
+    cluster
+        .voters
+        .get_mut(&VOTERS[0])
+        .unwrap()
+        .handle(cluster.now, A, renewal);
+    cluster.partitioned.remove(&B);
+    cluster.run(500);
+    cluster.partitioned.clear();
+    cluster.run(5000);
+    assert_resumed(&cluster);
+}
+
+#[test]
 fn h16_the_standby_takes_over_after_the_head_start() {
     let mut cluster = after_blackout(120_000);
     cluster.partitioned.remove(&B);
