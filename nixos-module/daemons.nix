@@ -88,7 +88,9 @@ let
     name = "hotspare-replicate@${volume.name}";
     value = daemon true // {
       restartTriggers = [
-        (builtins.hashString "sha256" (textWith { ${volume.group} = cfg.groups.${volume.group}; }))
+        (builtins.hashString "sha256" (textWith {
+          ${volume.group} = cfg.groups.${volume.group};
+        }))
         (toString topology.volumePorts)
       ];
     };
