@@ -185,6 +185,8 @@ pub struct Lease {
     job: Option<Incarnation>,
     /// The nodes that satisfy the placement rules better.
     better: Vec<NodeId>,
+    /// The nodes that have recently given up the group because of a faulty unit.
+    faulty: Vec<NodeId>,
     pause: Pause,
     pinning: pin::Pinning,
     takeover: Option<forced::Takeover>,
@@ -261,6 +263,7 @@ impl Lease {
             interrupted: None,
             job: None,
             better: Vec::new(),
+            faulty: Vec::new(),
             pause: Pause::default(),
             pinning: pin::Pinning::default(),
             takeover: None,

@@ -72,11 +72,15 @@ def hold(connections):
 
 
 RESTART = "systemctl restart @NAME"
+HANGUP = "ExecReload=kill -HUP $MAINPID"
 CRASH = "systemctl kill -s KILL --kill-whom=main @NAME"
 SITUATIONS = [
     # Starts, and faults that follow the group
     Situation("migrate", gunicorn(), f"{RESTART}; serves 60", PROBE, everywhere=on_start("sleep 25")),
     Situation("preload", gunicorn(), f"{flag('loading', 45)}; {RESTART}; within 20 nc -z $HOST @PORT; get"),
+    Situation("reload", gunicorn(settings=HANGUP), f"{flag('loading', 40)}; systemctl reload @NAME; sleep 3; get"),
+    Situation("hangup", gunicorn(settings=HANGUP), f"{flag('loading', 15)}; systemctl reload @NAME; sleep 3; get", PROBE),
+    Situation("blocked", gunicorn(), f"{flag('blocked', 20)}; sleep 3; get", PROBE),
     Situation("slow", gunicorn(settings="TimeoutStartSec=10min"), f"{RESTART}; serves 130", PROBE, everywhere=on_start("sleep 100")),
     Situation("overdue", gunicorn(settings="TimeoutStartSec=15"), f"{RESTART}; serves 140", PROBE, everywhere=on_start("sleep 80"), moves=1),
     Situation("backend", gunicorn(), "sleep 40; get 'other?60'", PROBE, everywhere=flag("error", 900), moves=1, afterwards=STAYS),

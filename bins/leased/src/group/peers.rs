@@ -63,6 +63,15 @@ impl PeerReports {
             .max_by_key(|peer| peer.received.boot)
     }
 
+    /// Returns the nodes that have given up the group because of a faulty unit.
+    pub fn faulty_nodes(&self) -> Vec<NodeId> {
+        let faulty = self
+            .peers
+            .values()
+            .filter(|it| !it.report.faulty_units.is_empty());
+        faulty.map(|it| it.node).collect()
+    }
+
     /// Returns the units for which other nodes have given up the group.
     pub fn faulty_units(&self) -> Vec<u32> {
         let peers = self.peers.values();

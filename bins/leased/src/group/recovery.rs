@@ -131,6 +131,8 @@ impl GroupDriver {
             self.starts.has_failed(&what, now);
             self.recovery.last_failure = what;
             self.recovery.failed_at = Some(now);
+        } else if let Some((units, _)) = &mut self.recovery.left_behind {
+            units.extend(units_in(&what).map(unit_hash)); // a dependent's report can precede that of the cause
         }
     }
 

@@ -12,6 +12,10 @@ impl GroupDriver {
     pub fn supervise(&mut self, config: &Config, me: &Node) -> Option<Input> {
         let now = Instant::now();
         let reported = self.supervisor.reasons().to_vec();
+        self.lease.note_faulty(self.peers.faulty_nodes());
+        if self.lease.is_suspended() {
+            self.supervisor.forget_crashes(); // the gate fails every start in a frozen slice
+        }
         let decision = self.supervisor.poll(self.holding(), now);
         self.starts
             .set_down(self.supervisor.is_down(now), clock::now());

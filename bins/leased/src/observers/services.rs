@@ -108,6 +108,7 @@ fn describe(properties: &Unit, before: &Service) -> Service {
     let has_finished = !before.is_listed && (is_triggered || has_exited);
     let is_waited_for = !matches!(properties.get("Type"), "simple" | "exec");
     let errno = properties.value("StatusErrno");
+    let changed: u64 = properties.value("StateChangeTimestampMonotonic");
 
     Service {
         invocation: properties.invocation_id(),
@@ -122,6 +123,7 @@ fn describe(properties: &Unit, before: &Service) -> Service {
         is_listed: before.is_listed,
         entered: instant(last.entered),
         left: instant(last.left),
+        reloaded: instant(changed).filter(|_| phase == Phase::Running && changed > last.entered),
         start_timeout: properties
             .duration("TimeoutStartUSec")
             .unwrap_or(if is_waited_for {

@@ -207,11 +207,14 @@ impl Evidence {
         failing_since: Instant,
         now: Instant,
     ) -> Option<(Instant, Duration)> {
+        // A reload explains a late answer, but not a wrong one.
+        let is_late = matches!(probe.last_error, Some((Errno::ETIMEDOUT, _)));
         let starts = self.services.iter().filter_map(|service| {
+            let started = service.entered.max(service.reloaded.filter(|_| is_late));
             let since = match service.phase {
                 Phase::Stopped => return None,
                 Phase::AwaitingRestart | Phase::InTransition => now,
-                _ => service.entered.filter(|at| Some(*at) > probe.last_pass())?,
+                _ => started.filter(|at| Some(*at) > probe.last_pass())?,
             };
             // A worker that runs again and again must not hide the fault for ever.
             let limit = if self.is_periodic(service) {

@@ -72,6 +72,7 @@ struct Wait {
 #[derive(Default)]
 pub struct Progress {
     invocation: String,
+    reloaded: Option<Instant>,
     previous: Sample,
     waits: BTreeMap<Port, Wait>,
     occupation: Option<Occupation>,
@@ -103,7 +104,7 @@ impl Progress {
         self.waits.is_empty() && !queued.iter().any(|it| self.previous.ports.contains_key(it))
     }
 
-    pub fn update(&mut self, service: &Service, sample: Sample, now: Instant) -> Vec<Stall> {
+    pub fn update(&mut self, service: &Service, mut sample: Sample, now: Instant) -> Vec<Stall> {
         if self.invocation != service.invocation {
             *self = Self {
                 invocation: service.invocation.clone(),
@@ -114,6 +115,10 @@ impl Progress {
             return Vec::new();
         }
 
+        if let Some(at) = service.reloaded {
+            sample.age = sample.age.min(now - at);
+            self.has_served &= self.reloaded.replace(at) == Some(at);
+        }
         self.update_waits(service, &sample, now);
         self.update_processes(service, &sample, now);
         let occupied = self.update_occupation(&sample, now);
@@ -173,7 +178,10 @@ impl Progress {
             at if sample.is_suspended => (Symptom::Suspended(port), at),
             _ if is_stray || is_reserved => return None,
             _ if wait.is_from_transition => (Symptom::Busy(port), Some(now)),
-            _ if is_new && wait.may_be_starting => (Symptom::Starting(Some(port)), service.entered),
+            _ if is_new && wait.may_be_starting => (
+                Symptom::Starting(Some(port)),
+                service.entered.max(service.reloaded),
+            ),
             Some(at) if now - at < BUSY_TIME => (Symptom::Busy(port), wait.last_work),
             at => (Symptom::Hung(port), at),
         })
@@ -210,7 +218,7 @@ impl Progress {
 
         let mut clients = open.iter().filter_map(|id| occupation.clients.get(id));
         let is_occupied = clients.any(|from| now >= *from)
-            || !open.is_empty() && !self.waits.is_empty()
+            || sample.ports.values().any(Queue::has_client) && !self.waits.is_empty()
             || occupation.has_answered && now - occupation.since < BUSY_TIME;
         is_occupied.then_some(occupation.since)
     }

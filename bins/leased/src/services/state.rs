@@ -43,6 +43,8 @@ pub struct Service {
     /// When it last became active, and when it last ceased to be.
     pub entered: Option<Instant>,
     pub left: Option<Instant>,
+    /// When its last reload command ended. The server may only then begin to load its application again.
+    pub reloaded: Option<Instant>,
     /// `Restart=` has started it after a clean exit, or is about to.
     pub is_recurring: bool,
     /// It has been stopped, and has not failed or finished.

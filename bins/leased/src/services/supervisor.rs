@@ -25,6 +25,8 @@ const RESUME_TIME: Duration = Duration::from_secs(3);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A service that has crashed, here or on the previous primary, is up once it has run for this long.
 const PROBATION: Duration = Duration::from_secs(5);
+/// A move has helped if the whole group then works for this long.
+const CURE_TIME: Duration = Duration::from_secs(60);
 
 /// Returns the name of a unit in the reports between nodes.
 pub fn unit_hash(unit: &str) -> u32 {
@@ -72,6 +74,8 @@ struct Term {
     causes: Vec<Finding>,
     findings: Vec<Finding>,
     is_on_probation: bool,
+    healthy_since: Option<Instant>,
+    was_cured: bool,
     reasons: Vec<Reason>,
     recoveries: Vec<Recovery>,
 }
@@ -125,6 +129,10 @@ impl Supervisor {
         self.term.recoveries.clear();
         self.term.unreported.clear();
         self.evidence.crashes.values_mut().for_each(Crashes::excuse);
+    }
+
+    pub fn forget_crashes(&mut self) {
+        self.evidence.crashes.clear();
     }
 
     pub fn set_services(&mut self, mut services: Vec<Service>, now: Instant) {
@@ -218,7 +226,14 @@ impl Supervisor {
         }
         self.forget_old_faults(&holding, now);
 
-        let findings = self.evidence.findings(now);
+        let mut findings = self.evidence.findings(now);
+        findings.retain(|it| {
+            !holding.is_stopping
+                || self
+                    .evidence
+                    .probe(&it.unit)
+                    .is_none_or(|probe| probe.last_error.is_some())
+        });
         let mut decision = None;
         if !holding.is_stopping {
             decision = findings
@@ -229,6 +244,7 @@ impl Supervisor {
         }
 
         self.term.findings = findings;
+        self.note_health(&holding, now);
         self.term.is_on_probation = self.evidence.services.iter().any(|it| {
             (holding.suspects(&it.unit) && !it.is_forking
                 || self.evidence.crashes.contains_key(&it.unit))
@@ -237,6 +253,28 @@ impl Supervisor {
         self.term.reasons = self.find_reasons(&holding);
         self.term.recoveries = self.find_recoveries(&holding, now);
         decision
+    }
+
+    fn note_health(&mut self, holding: &Holding, now: Instant) {
+        let is_down = |it: &Service| it.is_listed && !it.is_active();
+        let term = &mut self.term;
+        let is_healthy = !holding.suspects.is_empty()
+            && term.findings.is_empty()
+            && !self.evidence.services.iter().any(is_down);
+        term.healthy_since = is_healthy.then(|| term.healthy_since.unwrap_or(now));
+        term.was_cured |= term.healthy_since.is_some_and(|at| now - at >= CURE_TIME);
+    }
+
+    /// Returns whether `unit` has brought its fault along. After a cure, that is assumed only of a unit whose move would
+    /// interrupt a healthy one.
+    fn has_followed(&self, unit: &str, holding: &Holding) -> bool {
+        let evidence = &self.evidence;
+        let is_minor = evidence.probe(unit).is_none()
+            && evidence
+                .services
+                .iter()
+                .any(|it| it.unit != unit && it.is_active());
+        evidence.has_followed(unit, |it| holding.suspects(it)) && (is_minor || !self.term.was_cured)
     }
 
     fn forget_old_faults(&mut self, holding: &Holding, now: Instant) {
@@ -270,7 +308,7 @@ impl Supervisor {
             lasted: Duration::ZERO,
             busy_timeout: self.busy_timeout,
             is_excused: false,
-            has_followed: self.evidence.has_followed(unit, |it| holding.suspects(it)),
+            has_followed: self.has_followed(unit, holding),
             has_successor: holding.has_successor,
         }
     }
@@ -398,9 +436,9 @@ impl Supervisor {
 
     fn find_reasons(&self, holding: &Holding) -> Vec<Reason> {
         let mut reasons = Vec::from_iter(self.reported().map(|(_, reason)| reason.clone()));
-        let followed = self
-            .faulty_units()
-            .filter(|unit| holding.suspects(unit) && !holding.is_stopping);
+        let followed = self.faulty_units().filter(|unit| {
+            holding.suspects(unit) && self.has_followed(unit, holding) && !holding.is_stopping
+        });
         reasons.extend(followed.map(|unit| {
             Reason::new(
                 Cause::ServiceFault,
@@ -494,7 +532,10 @@ impl Supervisor {
                 .get(&it.unit)
                 .is_some_and(|crashes| it.entered < Some(crashes.last) && !it.is_active())
         };
-        evidence.services.iter().any(has_crashed)
+        evidence
+            .services
+            .iter()
+            .any(|it| it.failure.is_some() || has_crashed(it))
             || evidence.probes.is_empty()
                 && evidence.stalls().any(|(_, it)| {
                     matches!(it.symptom, Symptom::Starting(_)) && now - it.since > SCAN_INTERVAL * 2

@@ -463,6 +463,11 @@ impl Lease {
         self.better = better;
     }
 
+    /// Names the nodes to which a working group must not return automatically.
+    pub fn note_faulty(&mut self, nodes: Vec<NodeId>) {
+        self.faulty = nodes;
+    }
+
     /// Hands over for failback or placement, to a candidate that has been ready for the hold-down time.
     pub(super) fn consider_failback(&mut self) {
         if !self.may_move_automatically() || self.moved_too_often() {
@@ -478,7 +483,7 @@ impl Lease {
             .better
             .iter()
             .chain(preferred)
-            .filter(|node| self.is_steady(**node));
+            .filter(|node| self.is_steady(**node) && !self.faulty.contains(node));
         let found = steady
             .filter_map(|node| Some((*node, self.ready_peer(*node)?)))
             .next();

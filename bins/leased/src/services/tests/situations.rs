@@ -102,10 +102,17 @@ fn a_group_moves_only_on_good_evidence() {
         it.restart();
         it.fail_probe(Errno::ECONNREFUSED);
     };
+    let reloaded: Prepare = |it| it.service.reloaded = Some(it.now + Duration::from_secs(1));
+    let reloading: Prepare = |it| {
+        it.service.reloaded = Some(it.now + Duration::from_secs(1));
+        it.fail_probe(Errno::ETIMEDOUT);
+    };
     let maintained: Prepare = |it| _ = it.add("db.service", Phase::Stopped);
     let silent: Prepare = |it| _ = it.add("cluster-probe-1.service", Phase::InTransition);
 
-    let rows: [Row; 15] = [
+    let rows: [Row; 17] = [
+        ("reload", reloaded, hung, Some(90)),
+        ("probe after a reload", reloading, idle, Some(90)),
         ("long request", nothing, holding, Some(300)),
         ("stopped with a client", nothing, stopped, Some(20)),
         ("passing probe", Primary::pass_probe, hung, None),
@@ -204,4 +211,14 @@ fn one_failed_check_does_not_undo_the_progress_that_a_probe_has_shown() {
     assert_eq!(primary.run(600, hung), None);
     primary.others[0].error = Some((Errno::ETIMEDOUT, "late".into()));
     assert_eq!(primary.run(10, hung), None);
+}
+
+#[test]
+fn a_fault_after_a_cure_is_a_new_one() {
+    for (healthy, moves) in [(30, false), (70, true)] {
+        let mut primary = Primary::settled();
+        primary.holding.suspects = vec![unit_hash("web.service")];
+        primary.run(healthy, idle);
+        assert_eq!(primary.crash_for(100).is_some(), moves);
+    }
 }

@@ -624,3 +624,15 @@ fn no_backoff_exceeds_a_minute_while_nobody_serves() {
     cluster.leases.get_mut(&B).unwrap().note_served(true);
     assert_eq!(cluster.status(B).backoff_left, None);
 }
+
+#[test]
+fn no_failback_to_a_node_whose_unit_was_faulty() {
+    let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| config.failback = true);
+    cluster.run(2000);
+    cluster.input(A, Input::GiveUp);
+    for (faulty, primary) in [(vec![A], B), (vec![], A)] {
+        cluster.leases.get_mut(&B).unwrap().note_faulty(faulty);
+        cluster.run(90_000);
+        assert_eq!(cluster.primary_node(), Some(primary));
+    }
+}
