@@ -121,7 +121,9 @@ def obligations(spec: Specification) -> Iterator[Obligation]:
         lemmas = [] if layer is first else marked(first, "theorem")
         inherited = [] if layer is first else marked(first, "invariant")
         invariants = marked(layer, "invariant")
-        known = [it for it in inherited if is_decidable(closed(it, before), spec.sorts)] + lemmas + invariants
+        wanted = getattr(layer, "INSTANTIATES", ())
+        known = [it for it in inherited if it in wanted or is_decidable(closed(it, before), spec.sorts)]
+        known += lemmas + invariants
         for goal in invariants:
             yield Obligation(f"{goal} holds initially", goal, initial, (), [], [])
         for action in spec.actions:

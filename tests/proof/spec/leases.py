@@ -1,9 +1,12 @@
 """At most one node has a valid lease. This builds on `consensus.py`."""
 
 from spec import protocol as s
-from spec.consensus import is_viable
-from spec.language import implies, invariant, theorem
+from spec.consensus import cannot_choose, is_viable
+from spec.language import every, implies, invariant, theorem
 from spec.protocol import NEVER, NOBODY, Ballot, List, Quorum, Term, Voter
+
+# These invariants of `consensus.py` are outside the decidable fragment, so only their instances can be used.
+INSTANTIATES = ("registers_inherit",)
 
 
 @invariant
@@ -49,6 +52,21 @@ def grants_are_remembered(v: Voter, voters: List, b: Ballot) -> bool:
     return implies(owes(v, voters, b), in_memory or end <= s.quarantine_end[v])
 
 
+def replaces(b: Ballot, a: Ballot) -> bool:
+    return is_viable(b) and a < b and s.holder[s.term[a]] != s.holder[s.term[b]]
+
+
+@invariant
+def grantors_have_no_later_vote(v: Voter, voters: List, other: List, a: Ballot, b: Ballot) -> bool:
+    return implies(owes(v, voters, a) and replaces(b, a), not s.voted[v, other, b])
+
+
+@invariant
+def grants_respect_earlier_quorums(voters: List, a: Ballot, b: Ballot, q: Quorum) -> bool:
+    is_owed = any(owes(v, voters, a) for v in every(Voter))
+    return implies(is_owed and replaces(b, a) and s.precedes(q, s.low[voters]), cannot_choose(q, b))
+
+
 def is_active(b: Ballot, q: Quorum) -> bool:
     return s.now() < s.lease_end[b, q] and not s.ended[s.term[b]]
 
@@ -68,6 +86,7 @@ def one_holder(a: Ballot, q: Quorum, b: Ballot, r: Quorum) -> bool:
 
 
 @theorem
-def no_late_resumption(a: Ballot, q: Quorum, b: Ballot) -> bool:
+def no_late_resumption(a: Ballot, q: Quorum, b: Ballot, r: Quorum) -> bool:
     """H15: no lease becomes valid again once a later term of another node has been chosen, even if that has ended."""
-    return implies(is_active(a, q) and s.chosen[b] and a < b, s.holder[s.term[a]] == s.holder[s.term[b]])
+    is_later = s.chosen[b] and s.chosen_by[b, r] and a < b
+    return implies(is_active(a, q) and is_later, s.holder[s.term[a]] == s.holder[s.term[b]])
