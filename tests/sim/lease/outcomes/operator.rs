@@ -194,6 +194,11 @@ impl World {
         let survivor = self.pick(2);
         let mut lost = [1 - survivor, WITNESS];
         lost.rotate_left(self.pick(2));
+        if self.suspends && !self.has_data {
+            // Only the lost voters know that a suspended survivor has been replaced.
+            self.isolate(survivor, [u64::MAX; 2], LEASE * 5);
+            self.run(LEASE * 4);
+        }
         lost.into_iter().for_each(|machine| self.kill(machine));
         let names = lost.map(|machine| machine.to_string());
         self.roll_out(|config| {

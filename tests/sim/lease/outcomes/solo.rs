@@ -7,7 +7,7 @@ use hotspare_core::lease::{GateOutcome, Input};
 use hotspare_core::startup::StoredRegister;
 
 impl World {
-    /// Takes over from a primary that is only cut off. Each kind of message then gets through at its own time.
+    /// Takes over from a primary that is only cut off or frozen. Each kind of message then gets through at its own time.
     pub fn take_over_by_mistake(&mut self, primary: usize, standby: usize) {
         let epoch = self.last_epoch[0];
         for kind in 0..KINDS {
@@ -19,6 +19,9 @@ impl World {
         self.replicate(Some(standby));
         self.run(LEASE_MAX * 2);
 
+        if self.suspends && self.rng.one_in(2) {
+            self.machines[primary].live.frozen_until = self.now + LEASE_MAX * 2;
+        }
         self.written_off = self.machines[primary].live.running;
         self.take_over(standby, primary);
         self.run(LEASE_MAX * 2);
