@@ -1,4 +1,4 @@
-//! The current types read what release 0.4.0 has sent and stored, and write it again. See tests/released/README.md.
+//! The current types read what the releases have sent and stored, and write it again. See tests/released/README.md.
 
 use hotspare_config::Config;
 use hotspare_core::quorum_disk::Sector;
@@ -24,6 +24,16 @@ fn golden(name: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../tests/released/0.4.0")
         .join(name)
+}
+
+/// Returns the file `name` of every captured release.
+fn in_each_release(name: &str) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(golden(".."))
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    entries
+        .filter(|it| it.is_dir())
+        .map(move |it| it.join(name))
 }
 
 fn read_text(name: impl AsRef<Path>) -> String {
@@ -87,15 +97,17 @@ fn read_register() -> StoredRegister {
 
 #[test]
 fn requests_are_unchanged() {
-    read_text("requests.jsonl")
-        .lines()
-        .for_each(assert_same_bytes::<Envelope>);
+    for path in in_each_release("requests.jsonl") {
+        read_text(path)
+            .lines()
+            .for_each(assert_same_bytes::<Envelope>);
+    }
     assert_same_bytes::<NodeRequest>(&read_text("state/watch.json"));
 }
 
 #[test]
 fn replies_and_their_payloads_are_unchanged() {
-    for file in fs::read_dir(golden("replies")).unwrap() {
+    for file in in_each_release("replies").flat_map(|it| fs::read_dir(it).unwrap()) {
         let path = file.unwrap().path();
         for line in read_text(&path).lines() {
             assert_same_bytes::<NodeReply>(line);
@@ -120,6 +132,10 @@ fn replies_and_their_payloads_are_unchanged() {
 
 #[test]
 fn the_last_good_configuration_is_valid_and_keeps_its_digest() {
+    for path in in_each_release("state/last-good") {
+        assert!(Config::parse("last-good", &read_text(path)).is_ok());
+    }
+
     let text = read_text("state/last-good");
     assert!(
         Config::parse("last-good", &text)
@@ -135,16 +151,19 @@ fn the_last_good_configuration_is_valid_and_keeps_its_digest() {
 
 #[test]
 fn the_promise_to_a_pinned_primary_is_unchanged() {
-    let record = pin_file::read(&golden("state/default.pin")).unwrap();
-    assert!(record.pin.is_promise());
-    assert_eq!(record.pin.holder, NodeId::from_name("alpha"));
-    assert_eq!(pin_file::encode(record), read_text("state/default.pin"));
+    for path in in_each_release("state/default.pin") {
+        let record = pin_file::read(&path).unwrap();
+        assert!(record.pin.is_promise());
+        assert_eq!(record.pin.holder, NodeId::from_name("alpha"));
+        assert_eq!(pin_file::encode(record), read_text(path));
+    }
 }
 
 #[test]
 fn the_failover_history_is_unchanged() {
-    let history = moves::read(&golden("state/moves")).unwrap();
-    assert_eq!(moves::text(&history), read_text("state/moves"));
+    for path in in_each_release("state/moves") {
+        assert_eq!(moves::text(&moves::read(&path).unwrap()), read_text(path));
+    }
 }
 
 #[test]
@@ -156,27 +175,33 @@ fn the_register_is_unchanged() {
         (Epoch(1), NodeId::from_name("alpha"))
     );
 
-    let bytes = fs::read(golden("state/default.register")).unwrap();
-    let owner = hotspare_core::id::fnv1a(b"beta\0lab\0default");
-    let (sequence, _) = register::read(&bytes, owner).unwrap();
-    let (offset, slot) = register::slot(sequence, owner, &stored);
-    assert_eq!(bytes[offset..][..register::SLOT], slot);
+    for path in in_each_release("state/default.register") {
+        let bytes = fs::read(path).unwrap();
+        let owner = hotspare_core::id::fnv1a(b"beta\0lab\0default");
+        let (sequence, stored) = register::read(&bytes, owner).unwrap();
+        let (offset, slot) = register::slot(sequence, owner, &stored);
+        assert_eq!(bytes[offset..][..register::SLOT], slot);
+    }
 }
 
 #[test]
 fn the_superblock_of_a_replica_is_unchanged() {
     let bytes = fs::read(golden("state/volume.superblocks")).unwrap();
-    let (sequence, superblock) = layout::read_superblocks(&bytes).unwrap();
+    let (_, superblock) = layout::read_superblocks(&bytes).unwrap();
     let (_, term) = read_register().register.accepted.unwrap();
     assert_eq!(superblock.node, NodeId::from_name("beta"));
     assert_eq!(superblock.generation, term.copies.generation);
     assert!(superblock.consistent);
 
-    let (offset, block) = layout::superblock(sequence, &superblock);
-    assert_eq!(
-        bytes[usize::try_from(offset).unwrap()..][..layout::METADATA_BLOCK],
-        block
-    );
+    for path in in_each_release("state/volume.superblocks") {
+        let bytes = fs::read(path).unwrap();
+        let (sequence, superblock) = layout::read_superblocks(&bytes).unwrap();
+        let (offset, block) = layout::superblock(sequence, &superblock);
+        assert_eq!(
+            bytes[usize::try_from(offset).unwrap()..][..layout::METADATA_BLOCK],
+            block
+        );
+    }
 }
 
 #[test]
