@@ -192,6 +192,8 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
         "CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH \
          CAP_SYS_PTRACE",
     )
+    // It lists the open files of halted processes, but has no reason to trace them.
+    .set("SystemCallFilter", "~@debug @module @mount @raw-io @swap")
     .sandbox()
 }
 
