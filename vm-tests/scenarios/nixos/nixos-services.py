@@ -60,16 +60,18 @@ with subtest("the periodic doctor detects a broken nginx configuration"):
     beta.succeed("systemctl start hotspare-doctor.service")
     wait_until_healthy(alpha)
 
-with subtest("after a partition, the container and the database are gone before the standby takes over"):
+with subtest("after a partition, the container and the database are frozen before the standby takes over"):
     alpha.succeed(CONTAINER)
     alpha.block()
     beta.wait_for_unit("cluster-lease.service")
-    alpha.fail(f"{CONTAINER} || pgrep -r R,S,D -x 'postgres|nginx'")
+    for pid in alpha.succeed(f"{CONTAINER}; pgrep -r R,S,D -x 'postgres|nginx'").split():
+        alpha.succeed(f"grep -x 'frozen 1' /sys/fs/cgroup$(sed -n s/^0:://p /proc/{pid}/cgroup)/cgroup.events")
     beta.wait_until_succeeds(f"{CONTAINER} && pg_isready")
 
 with subtest("a switch succeeds on the former primary"):
     alpha.unblock()
     alpha.wait_for_unit("cluster-standby.target")
+    alpha.fail(f"{CONTAINER} || pgrep -r R,S,D -x 'postgres|nginx'")
     wait_until_healthy(beta)
     alpha.succeed(switch_command(systems["alpha"]))
     alpha.fail("systemctl is-active nginx postgresql postgresql-setup podman-app chat")
