@@ -266,15 +266,17 @@ impl Supervisor {
     }
 
     /// Returns whether `unit` has brought its fault along. After a cure, that is assumed only of a unit whose move would
-    /// interrupt a healthy one.
-    fn has_followed(&self, unit: &str, holding: &Holding) -> bool {
+    /// interrupt a healthy one, and of a hang, which a restart ends.
+    fn has_followed(&self, unit: &str, fault: Fault, holding: &Holding) -> bool {
         let evidence = &self.evidence;
+        let is_hang = matches!(fault, Fault::Hung | Fault::Died | Fault::Busy);
         let is_minor = evidence.probe(unit).is_none()
             && evidence
                 .services
                 .iter()
                 .any(|it| it.unit != unit && it.is_active());
-        evidence.has_followed(unit, |it| holding.suspects(it)) && (is_minor || !self.term.was_cured)
+        evidence.has_followed(unit, |it| holding.suspects(it))
+            && (is_hang || is_minor || !self.term.was_cured)
     }
 
     fn forget_old_faults(&mut self, holding: &Holding, now: Instant) {
@@ -308,7 +310,7 @@ impl Supervisor {
             lasted: Duration::ZERO,
             busy_timeout: self.busy_timeout,
             is_excused: false,
-            has_followed: self.has_followed(unit, holding),
+            has_followed: self.has_followed(unit, fault, holding),
             has_successor: holding.has_successor,
         }
     }
@@ -436,9 +438,9 @@ impl Supervisor {
 
     fn find_reasons(&self, holding: &Holding) -> Vec<Reason> {
         let mut reasons = Vec::from_iter(self.reported().map(|(_, reason)| reason.clone()));
-        let followed = self.faulty_units().filter(|unit| {
-            holding.suspects(unit) && self.has_followed(unit, holding) && !holding.is_stopping
-        });
+        let followed = self
+            .faulty_units()
+            .filter(|unit| holding.suspects(unit) && !holding.is_stopping);
         reasons.extend(followed.map(|unit| {
             Reason::new(
                 Cause::ServiceFault,
