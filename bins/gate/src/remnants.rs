@@ -101,13 +101,15 @@ impl Thread {
     /// Closing a file flushes it to a network file system. A disk only gets the requests that a thread waits for.
     fn uses_shared_storage(&self, private: &[u64]) -> bool {
         let table = mounts::of_process(self.id).unwrap_or_default();
-        let shared: Vec<String> = table
-            .iter()
-            .filter(|it| {
-                is_shared_mount(it) || (self.is_blocked() && is_shared_device(it.device, private))
-            })
-            .map(|it| it.id.to_string())
-            .collect();
+        // Nothing shows what a thread waits for, and it can write through a path or sync a read-only descriptor.
+        let is_on_shared_disk =
+            |it: &MountEntry| it.writable && is_shared_device(it.device, private);
+        if self.is_blocked() && table.iter().any(is_on_shared_disk) {
+            return true;
+        }
+
+        let shared = table.iter().filter(|it| is_shared_mount(it));
+        let shared: Vec<String> = shared.map(|it| it.id.to_string()).collect();
         if !self.has_files() {
             return self.is_blocked() && !shared.is_empty(); // it may be waiting for that flush
         }
@@ -124,7 +126,7 @@ impl Thread {
             let info = files::read_or_empty(descriptor.path());
             let link = process.join("fd").join(descriptor.file_name());
             let is_writable = field(&info, "flags").ends_with(['1', '2']);
-            is_writable
+            (is_writable || self.is_blocked())
                 && (shared.iter().any(|id| id == field(&info, "mnt_id"))
                     || (self.is_blocked() && leads_to_shared_device(&link, private)))
         })
