@@ -146,7 +146,8 @@ impl Sampler {
             &mounts,
             &groups,
         ));
-        found.extend(self.disks.sample(&devices(&mounts, here)));
+        let disks = self.disks.sample(&devices(&mounts, here));
+        found.extend(disks.into_iter().filter(|it| !is_volume(&it.what)));
         found.extend(
             here.iter()
                 .flat_map(|(config, me)| self.network.sample(config, me)),
@@ -203,6 +204,12 @@ fn devices(mounts: &[space::Mount], here: Option<(&Config, &Node)>) -> BTreeSet<
         }
     }
     devices
+}
+
+/// Returns whether `disk` is a volume's device. It also waits for the network, and its backing disk is checked anyway.
+fn is_volume(disk: &str) -> bool {
+    hotspare_os::files::list("/dev/hotspare")
+        .any(|link| link.canonicalize().is_ok_and(|it| name(&it) == disk))
 }
 
 /// Splits a device number into its major and minor part.

@@ -12,8 +12,8 @@ situations.start(db)
 alpha.succeed("sed -i /outage-budget/d /etc/hotspare/cluster.kdl; hotspare push --yes", timeout=120)
 primary, standby = protected(alpha, beta)
 
-primary.succeed("touch /run/same-boot; runuser -u postgres -- pgbench -qi -s 5")
-primary.succeed("systemd-run -q --collect --uid=postgres pgbench -c 200 -R 300 -T 120")
+primary.succeed("touch /run/same-boot; runuser -u postgres -- pgbench -qi -s 5 shop")
+primary.succeed("systemd-run -q --collect --uid=postgres pgbench -c 200 -R 300 -T 120 shop")
 primary.wait_until_succeeds(psql("SELECT count(*) > 1000 FROM pgbench_history") + " | grep -x t", timeout=60)
 t.assertEqual(sql(primary, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'"), "200")
 with blackout(witness, standby, primary):

@@ -1,7 +1,7 @@
 # PostgreSQL on a block device continues after a blackout during which it waited for a flush. If its engine hangs and a
 # successor exists, it is killed without a reset and without a lost commit.
 # lab-machines: alpha beta
-# lab-config: on-quorum-loss "suspend"; volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "db.service"; outage-budget "6s"
+# lab-config: on-quorum-loss "suspend"; volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "db.service"; outage-budget "2s"
 import time
 
 from database import SLOW, Database, leads
@@ -25,6 +25,7 @@ with subtest("a blackout"):
         time.sleep(40)  # longer than the block layer's timeout
     db.nothing_is_lost(alpha, db.commits_go_on())
     alpha.fail("journalctl -k -o cat | grep -E 'I/O error|EXT4-fs (error|warning)'")
+    alpha.fail("journalctl -u hotspare-health | grep 'not completing'")
 
 with subtest("the engine hangs on a suspended node that has been replaced"):
     with blackout(alpha):
