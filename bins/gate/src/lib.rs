@@ -83,7 +83,7 @@ fn give_up(failed: &str) -> Result<Exit> {
     }
 
     let how = std::env::var("MONITOR_SERVICE_RESULT")
-        .map(|how| format!(" ({how})"))
+        .map(|how| format!(" ({})", how.replace("success", "a dependency failed")))
         .unwrap_or_default();
     call_lease_client(&ControlRequest::GiveUp {
         group: group.into(),

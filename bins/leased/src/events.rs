@@ -1,6 +1,6 @@
 //! The observations that the observers send to the main loop.
 
-use crate::services::state::{Service, Stall};
+use crate::services::state::{Scan, Service};
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::Reason;
 use hotspare_wire::ConnectionRange;
@@ -20,7 +20,7 @@ pub enum GroupEvent {
     /// The services on which the group depends.
     Services(Vec<Service>),
     /// The services that make no progress, or why that is unknown.
-    Stalls(Result<Vec<Stall>, String>),
+    Scanned(Result<Scan, String>),
     /// These units run outside the gate's control.
     Strays(Strays),
     /// The services whose stop commands have not finished.

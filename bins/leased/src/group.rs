@@ -412,7 +412,7 @@ impl GroupDriver {
             GroupEvent::Services(services) => {
                 self.supervisor.set_services(services, Instant::now())
             }
-            GroupEvent::Stalls(stalls) => self.supervisor.set_stalls(stalls),
+            GroupEvent::Scanned(scan) => self.supervisor.set_scan(scan),
             GroupEvent::Strays(found) => {
                 self.timers.track(&found.timers);
                 self.strays.record(found);

@@ -14,7 +14,7 @@ const UNITS_TEXT_MAX: usize = 120;
 const USERS_MAX: usize = 8;
 const USER_NAME_MAX: usize = 32;
 const REASONS_MAX: usize = 12;
-const FAULTY_UNITS_MAX: usize = 8;
+const HASHES_MAX: usize = 8;
 
 /// A candidate's problems, and the facts that standbys compare with the primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct CandidateReport {
     pub has_managed_data: bool,
     /// The hashed names of the units that were faulty when the sender gave up the group.
     pub faulty_units: Vec<u32>,
+    /// The hashed names of the primary's services that listen on a port.
+    pub server_units: Vec<u32>,
 }
 
 impl CandidateReport {
@@ -93,8 +95,9 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
 
-    let faulty = report.faulty_units.len().min(FAULTY_UNITS_MAX);
-    let reserved = 2 + size_of::<u64>() + faulty * size_of::<u32>();
+    let lists = [&report.faulty_units, &report.server_units];
+    let hashes: usize = lists.map(|it| it.len().min(HASHES_MAX)).iter().sum();
+    let reserved = 3 + size_of::<u64>() + hashes * size_of::<u32>();
     write_reasons(body, &reasons, tail.0.len() + 1 + reserved);
     body.0.extend(tail.0);
     if report.evidence.is_some() {
@@ -102,11 +105,15 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
         body.bool(report.has_managed_data);
         report.settings.iter().for_each(|digest| body.u64(*digest));
 
-        let faulty = faulty.min(BODY_MAX.saturating_sub(body.0.len() + 1) / size_of::<u32>());
-        if faulty > 0 && report.settings.is_some() {
-            body.u8(u8::try_from(faulty).expect("bounded"));
-            let units = report.faulty_units[..faulty].iter();
-            body.0.extend(units.flat_map(|unit| unit.to_be_bytes()));
+        for list in lists
+            .iter()
+            .filter(|_| hashes > 0 && report.settings.is_some())
+        {
+            if let Some(room) = BODY_MAX.checked_sub(body.0.len() + 1) {
+                let units = list.iter().take(HASHES_MAX.min(room / size_of::<u32>()));
+                body.u8(u8::try_from(units.len()).expect("bounded"));
+                body.0.extend(units.flat_map(|unit| unit.to_be_bytes()));
+            }
         }
     }
 }
@@ -144,9 +151,11 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
         report.has_managed_data = !r.0.is_empty() && r.bool()?;
         report.settings = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
     }
-    if !r.0.is_empty() {
-        for _ in 0..r.u8()? {
-            report.faulty_units.push(u32::from_be_bytes(r.take()?));
+    for list in [&mut report.faulty_units, &mut report.server_units] {
+        if !r.0.is_empty() {
+            for _ in 0..r.u8()? {
+                list.push(u32::from_be_bytes(r.take()?));
+            }
         }
     }
     Ok(report)
@@ -189,6 +198,7 @@ mod tests {
             settings: (count > 0).then_some(8),
             has_managed_data: count > 0,
             faulty_units: (0..count.into()).collect(),
+            server_units: (1..count.into()).collect(),
             primary: true,
             serving: false,
             stopping: Some(text.into()),

@@ -583,6 +583,7 @@ impl GroupDriver {
                 || self.replicas.may_have_data(&self.config),
             uids: self.eligibility.accounts.in_use.clone(),
             faulty_units: self.recovery.faulty_units(),
+            server_units: self.supervisor.server_units(),
             reasons: self.reasons(&status, me),
         };
 

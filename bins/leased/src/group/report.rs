@@ -2,6 +2,7 @@
 
 use super::GroupDriver;
 use crate::history::{self, History};
+use crate::services::supervisor::PROBATION;
 use crate::time::millis;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
@@ -81,7 +82,8 @@ impl GroupDriver {
         let condition = self.condition(&status, me);
         if is_primary(condition) {
             let is_recorded = self.reported.recorded_epoch == Some(status.epoch);
-            if is_recorded || !self.is_down() && !self.supervisor.is_on_probation() {
+            let is_new = !self.is_up_for(PROBATION);
+            if is_recorded || !self.is_down() && !self.supervisor.is_on_probation(is_new) {
                 self.record_primary(config, me, now, status.epoch, history);
             } else {
                 self.reported.moved = None;

@@ -13,6 +13,9 @@ impl GroupDriver {
         let now = Instant::now();
         let reported = self.supervisor.reasons().to_vec();
         self.lease.note_faulty(self.peers.faulty_nodes());
+        if let Some(primary) = self.peers.primary() {
+            self.supervisor.expect_servers(&primary.report.server_units);
+        }
         if self.lease.is_suspended() {
             self.supervisor.forget_crashes(); // the gate fails every start in a frozen slice
         }

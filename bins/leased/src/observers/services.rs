@@ -121,6 +121,7 @@ fn describe(properties: &Unit, before: &Service) -> Service {
         cgroup: cgroup::slice_directory(properties.get("Slice")).join(&unit),
         sockets: before.sockets.clone(),
         is_listed: before.is_listed,
+        is_known_server: false,
         entered: instant(last.entered),
         left: instant(last.left),
         reloaded: instant(changed).filter(|_| phase == Phase::Running && changed > last.entered),

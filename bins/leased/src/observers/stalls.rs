@@ -4,7 +4,7 @@ use super::unix_sockets::{Ownership, UnixListeners};
 use super::{Outcome, Watched};
 use crate::events::GroupEvent;
 use crate::services::progress::{Progress, SCAN_INTERVAL, Sample};
-use crate::services::state::{Phase, ScanRequest, Service, Stall, Symptom};
+use crate::services::state::{Phase, Scan, ScanRequest, Service, Stall, Symptom};
 use hotspare_address::queues::{self, Listener, Port};
 use hotspare_daemon::cgroup;
 use hotspare_os::{files, paths};
@@ -78,7 +78,7 @@ fn sample(
                 .ino(),
         )
     };
-    let own_network = network("self");
+    let mut networks = BTreeSet::from([None, network("self")]);
     for pid in cgroups
         .iter()
         .flat_map(|it| cgroup::processes(it))
@@ -87,8 +87,13 @@ fn sample(
         let status = files::read_or_empty(format!("/proc/{pid}/status"));
         sample.is_suspended |= status.contains("\nState:\tT")
             || pid == service.main_pid && status.contains("\nState:\tt");
-        sample.has_own_network |=
-            network(&pid.to_string()).is_some_and(|it| Some(it) != own_network);
+        if networks.insert(network(&pid.to_string())) {
+            sample.has_own_network = true;
+            if has_failing_probe {
+                let table = |name| files::read_or_empty(format!("/proc/{pid}/net/{name}"));
+                sample.contained.add_table(&(table("tcp") + &table("tcp6")));
+            }
+        }
     }
     Ok(sample)
 }
@@ -131,7 +136,7 @@ struct ScannedGroup {
     watched: Watched,
     request: watch::Receiver<ScanRequest>,
     services: BTreeMap<String, ScannedService>,
-    reported: Result<Vec<Stall>, String>,
+    reported: Result<Scan, String>,
 }
 
 impl ScannedGroup {
@@ -142,7 +147,7 @@ impl ScannedGroup {
         !request.has_changed()
             && !request.has_failing_probe
             && request.services.iter().all(is_watched)
-            && self.reported.as_ref().is_ok_and(Vec::is_empty)
+            && self.reported.as_ref().is_ok_and(|it| it.stalls.is_empty())
             && self.services.values().all(|it| it.progress.is_idle(queued))
     }
 
@@ -150,7 +155,7 @@ impl ScannedGroup {
         &mut self,
         listeners: &Result<Vec<Listener>, String>,
         unix: &UnixListeners,
-    ) -> Result<Vec<Stall>, String> {
+    ) -> Result<Scan, String> {
         let ScanRequest {
             services,
             has_failing_probe,
@@ -158,6 +163,7 @@ impl ScannedGroup {
         // Containers and guests run in scopes beside the oneshot that started them, which is taken to be the last one.
         let launcher = services.iter().find(|service| service.remains_active);
         let mut stalls = Vec::new();
+        let mut servers = Vec::new();
 
         for service in &services {
             let listeners = listeners.as_ref()?;
@@ -199,6 +205,9 @@ impl ScannedGroup {
                 let _ = std::fs::write(server_record(service), &service.invocation); // the start check reports a full /run
             }
             stalls.extend(scanned.progress.update(service, sample, now));
+            if scanned.progress.has_listened() {
+                servers.push(service.invocation.clone());
+            }
             stalls.extend(
                 scanned
                     .sockets
@@ -206,7 +215,7 @@ impl ScannedGroup {
                     .map(|inode| Stall::new(service, Symptom::UnknownSocket(inode), now)),
             );
         }
-        Ok(stalls)
+        Ok(Scan { stalls, servers })
     }
 }
 
@@ -235,11 +244,11 @@ async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
             if is_unchanged && group.is_quiet(&queued) {
                 continue;
             }
-            let stalls = group.scan(&listeners, &unix);
+            let scan = group.scan(&listeners, &unix);
             // A stall is repeated, so that the main loop wakes up to time it.
-            if stalls != group.reported || stalls.as_ref().is_ok_and(|stalls| !stalls.is_empty()) {
-                group.reported = stalls.clone();
-                group.watched.report(GroupEvent::Stalls(stalls)).await?;
+            if scan != group.reported || scan.as_ref().is_ok_and(|it| !it.stalls.is_empty()) {
+                group.reported = scan.clone();
+                group.watched.report(GroupEvent::Scanned(scan)).await?;
             }
         }
     }
@@ -251,7 +260,7 @@ pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<ScanRequest>
         watched,
         request,
         services: BTreeMap::new(),
-        reported: Ok(Vec::new()),
+        reported: Ok(Scan::default()),
     });
     tokio::spawn(observe(groups.collect()));
 }

@@ -11,8 +11,6 @@ pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_TIME: Duration = Duration::from_secs(10);
 /// A connection that lasts longer than this is hardly that of a probe.
 const PATIENT_CLIENT: Duration = Duration::from_millis(1500);
-/// Microseconds of CPU time between two scans that show more than the timers of an idle process.
-const INITIALISING_CPU_TIME: u64 = 20_000;
 /// Processes that outlive their start command by this long are expected to keep running.
 const LONG_RUNNING: Duration = Duration::from_secs(5);
 /// A reload or stop does not explain a wait that had already lasted this long.
@@ -32,8 +30,10 @@ pub struct Sample {
     pub cpu_time: u64,
     /// A signal or a debugger has stopped a process, so nothing excuses a queue.
     pub is_suspended: bool,
-    /// A process has a network namespace of its own, in which clients are invisible.
+    /// A process has a network namespace of its own.
     pub has_own_network: bool,
+    /// The clients in such namespaces, while a probe fails.
+    pub contained: Queue,
     pub has_failing_probe: bool,
     /// How long clients had waited on a Unix socket before its owner was known.
     pub delay: Duration,
@@ -42,9 +42,7 @@ pub struct Sample {
 impl Sample {
     /// Returns whether the costly list of connections can show anything.
     pub fn needs_clients(&self) -> bool {
-        self.ports
-            .values()
-            .any(|it| it.length > 0 || self.has_failing_probe)
+        self.has_failing_probe || self.ports.values().any(|it| it.length > 0)
     }
 }
 
@@ -63,7 +61,6 @@ struct Wait {
     last_work: Option<Instant>,
     /// When the server last had a client or worked for one.
     last_client: Option<Instant>,
-    may_be_starting: bool,
     /// It began with a reload or a stop, which systemd's own timeouts limit.
     is_from_transition: bool,
 }
@@ -90,6 +87,10 @@ impl Progress {
             was_server,
             ..Self::default()
         }
+    }
+
+    pub fn has_listened(&self) -> bool {
+        self.has_listened
     }
 
     /// Returns whether a queue has stood still for several scans.
@@ -133,8 +134,9 @@ impl Progress {
         }));
 
         let was_server = self.was_server;
-        let is_opening =
-            was_server && !self.has_listened && self.previous.age < service.start_timeout;
+        let is_opening = (was_server || service.is_known_server)
+            && !self.has_listened
+            && self.previous.age < service.start_timeout;
         let others = [
             (Symptom::Died { was_server }, self.dead_since),
             (Symptom::Occupied, occupied),
@@ -178,7 +180,7 @@ impl Progress {
             at if sample.is_suspended => (Symptom::Suspended(port), at),
             _ if is_stray || is_reserved => return None,
             _ if wait.is_from_transition => (Symptom::Busy(port), Some(now)),
-            _ if is_new && wait.may_be_starting => (
+            _ if is_new && wait.last_work.is_none() => (
                 Symptom::Starting(Some(port)),
                 service.entered.max(service.reloaded),
             ),
@@ -195,7 +197,8 @@ impl Progress {
             return None;
         }
 
-        let open = BTreeSet::from_iter(sample.ports.values().flat_map(Queue::open));
+        let queues = sample.ports.values().chain([&sample.contained]);
+        let open = BTreeSet::from_iter(queues.flat_map(Queue::open));
         let has_answered = self.occupation.is_some()
             && self.has_progressed(sample, |queue, earlier| {
                 queue.has_transferred(earlier, |it| it.written)
@@ -219,6 +222,7 @@ impl Progress {
         let mut clients = open.iter().filter_map(|id| occupation.clients.get(id));
         let is_occupied = clients.any(|from| now >= *from)
             || sample.ports.values().any(Queue::has_client) && !self.waits.is_empty()
+            || sample.contained.has_client() && sample.contained.length > 0
             || occupation.has_answered && now - occupation.since < BUSY_TIME;
         is_occupied.then_some(occupation.since)
     }
@@ -279,16 +283,11 @@ impl Progress {
                     first_length: queue.length,
                     last_work: None,
                     last_client: None,
-                    // Nothing shows whether a UDP server has served, so its start needs other signs.
-                    may_be_starting: !matches!(port, Port::Udp(_))
-                        || earlier.is_none()
-                        || !service.sockets.is_empty(),
                     is_from_transition: false,
                 });
             wait.is_from_transition |=
                 is_in_transition && now - wait.last_client.unwrap_or(wait.since) < ESTABLISHED_WAIT;
             if wait.since < now && !sample.is_suspended {
-                wait.may_be_starting |= cpu_time >= INITIALISING_CPU_TIME;
                 // The kernel does not count UDP reads, and a saturated server's queue can keep its length.
                 let reads_udp = matches!(port, Port::Udp(_)) || has_udp && has_client;
                 if has_worked || reads_udp && cpu_time > 0 {

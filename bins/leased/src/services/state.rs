@@ -26,6 +26,8 @@ pub struct Service {
     pub invocation: String,
     /// The configuration names it.
     pub is_listed: bool,
+    /// It has listened on a port on the previous primary.
+    pub is_known_server: bool,
     pub phase: Phase,
     /// The result of this invocation, if it has ended in a failure.
     pub crash: Option<String>,
@@ -75,6 +77,14 @@ impl Service {
 pub struct ScanRequest {
     pub services: Vec<Service>,
     pub has_failing_probe: bool,
+}
+
+/// What the scanner has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scan {
+    pub stalls: Vec<Stall>,
+    /// The invocations that have listened on a port.
+    pub servers: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use super::crashes::Crashes;
 use super::evidence::{Evidence, Finding, WatchedProbe};
 use super::policy::{Action, Case, Fault, decide};
 use super::progress::SCAN_INTERVAL;
-use super::state::{Phase, ScanRequest, Service, Stall, Symptom};
+use super::state::{Phase, Scan, ScanRequest, Service, Symptom};
 use hotspare_config::Group;
 use hotspare_core::Epoch;
 use hotspare_core::eligibility::{Cause, Reason};
@@ -24,7 +24,7 @@ const RESUME_TIME: Duration = Duration::from_secs(3);
 /// systemd drops a unit's `OnFailure=` while the previous one runs. A failure is passed on if it is this late.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A service that has crashed, here or on the previous primary, is up once it has run for this long.
-const PROBATION: Duration = Duration::from_secs(5);
+pub const PROBATION: Duration = Duration::from_secs(5);
 /// A move has helped if the whole group then works for this long.
 const CURE_TIME: Duration = Duration::from_secs(60);
 
@@ -89,6 +89,10 @@ pub struct Supervisor {
     evidence: Evidence,
     scanned: watch::Sender<ScanRequest>,
     scan_error: Option<String>,
+    /// The invocations that have listened on a port.
+    servers: Vec<String>,
+    /// The units that have done so on the last other primary.
+    known_servers: Vec<u32>,
     term: Term,
 }
 
@@ -113,6 +117,8 @@ impl Supervisor {
             },
             scanned: watch::Sender::default(),
             scan_error: None,
+            servers: Vec::new(),
+            known_servers: Vec::new(),
             term: Term::default(),
         }
     }
@@ -158,13 +164,32 @@ impl Supervisor {
                 crashes.or_insert(Crashes::new(now)).record(result, now);
             }
         }
+        for service in &mut services {
+            service.is_known_server =
+                !service.is_forking && self.known_servers.contains(&unit_hash(&service.unit));
+        }
         self.evidence.services = services;
         self.update_scanner();
     }
 
-    pub fn set_stalls(&mut self, stalls: Result<Vec<Stall>, String>) {
-        self.scan_error = stalls.as_ref().err().cloned();
-        self.evidence.stalls = stalls.unwrap_or_default();
+    pub fn set_scan(&mut self, scan: Result<Scan, String>) {
+        self.scan_error = scan.as_ref().err().cloned();
+        let scan = scan.unwrap_or_default();
+        self.evidence.stalls = scan.stalls;
+        self.servers = scan.servers;
+    }
+
+    pub fn server_units(&self) -> Vec<u32> {
+        let services = self.evidence.services.iter();
+        let servers = services.filter(|it| self.servers.contains(&it.invocation));
+        servers.map(|it| unit_hash(&it.unit)).collect()
+    }
+
+    /// Names the units that are not up until they listen, unless a probe shows that.
+    pub fn expect_servers(&mut self, units: &[u32]) {
+        if self.evidence.probes.is_empty() && !units.is_empty() {
+            units.clone_into(&mut self.known_servers);
+        }
     }
 
     fn update_scanner(&self) {
@@ -247,12 +272,21 @@ impl Supervisor {
         self.note_health(&holding, now);
         self.term.is_on_probation = self.evidence.services.iter().any(|it| {
             (holding.suspects(&it.unit) && !it.is_forking
+                || it.is_known_server && !self.has_opened(it)
                 || self.evidence.crashes.contains_key(&it.unit))
                 && it.age(now) < PROBATION
         });
         self.term.reasons = self.find_reasons(&holding);
         self.term.recoveries = self.find_recoveries(&holding, now);
         decision
+    }
+
+    /// Returns whether a service listens, and keeps no first client waiting.
+    fn has_opened(&self, service: &Service) -> bool {
+        let mut stalls = self.evidence.stalls().map(|(_, stall)| stall);
+        self.servers.contains(&service.invocation)
+            && !stalls
+                .any(|it| it.unit == service.unit && matches!(it.symptom, Symptom::Starting(_)))
     }
 
     fn note_health(&mut self, holding: &Holding, now: Instant) {
@@ -444,7 +478,7 @@ impl Supervisor {
         reasons.extend(followed.map(|unit| {
             Reason::new(
                 Cause::ServiceFault,
-                format!("{unit} was also faulty on the previous primary, so the group stays"),
+                format!("{unit} was also faulty on the previous primary, so the group stays; repair it here"),
             )
         }));
 
@@ -544,9 +578,12 @@ impl Supervisor {
                 })
     }
 
-    /// Returns whether it is too early to tell that a service which had failed is up.
-    pub fn is_on_probation(&self) -> bool {
+    /// Returns whether it is too early to tell that the services are up. A failed dependency is reported only after
+    /// the role has come up.
+    pub fn is_on_probation(&self, is_role_new: bool) -> bool {
+        let mut services = self.evidence.services.iter();
         self.term.is_on_probation
+            || is_role_new && services.any(|it| it.is_listed && it.phase == Phase::Stopped)
     }
 
     /// Returns for how long clients may have waited for the services that are being stopped.

@@ -2,7 +2,7 @@ mod situations;
 
 use super::progress::{Progress, Sample};
 use super::queue::Queue;
-use super::state::{Phase, Service};
+use super::state::{Phase, Scan, Service};
 use super::supervisor::{Decision, Holding, Supervisor, unit_hash};
 use hotspare_address::queues::{Connection, Port};
 use hotspare_config::Config;
@@ -81,8 +81,17 @@ impl Primary {
             [vec![self.service.clone()], self.others.clone()].concat(),
             self.now,
         );
-        self.supervisor
-            .set_stalls(Ok(self.progress.update(&self.service, sample, self.now)));
+        let request = self.supervisor.subscribe().borrow().clone();
+        let service = request.services.first().unwrap_or(&self.service);
+        let stalls = self.progress.update(service, sample, self.now);
+        let server = self
+            .progress
+            .has_listened()
+            .then(|| service.invocation.clone());
+        self.supervisor.set_scan(Ok(Scan {
+            stalls,
+            servers: Vec::from_iter(server),
+        }));
         let decision = self.supervisor.poll(Some(self.holding.clone()), self.now);
         let fails_over = matches!(decision, Some(Decision::Move(_)));
         self.holding.is_stopping |= fails_over;
@@ -231,6 +240,13 @@ fn an_unread_udp_socket_is_a_hang_unless_the_server_computes() {
     assert_eq!(
         Primary::new(true).run(300, |second| udp(5000, second)),
         None
+    );
+
+    let mut starting = Primary::new(true);
+    starting.restart();
+    assert_eq!(
+        starting.run(300, |second| udp(second as usize, 0)),
+        Some(90)
     );
 }
 

@@ -90,6 +90,19 @@ fn joined(second: u64) -> Sample {
     sample
 }
 
+/// A container works on one request, and has a connection to a database.
+fn contained(_: u64) -> Sample {
+    let mut sample = idle(0);
+    sample.contained.add_table(
+        "sl local_address rem_address st tx_queue rx_queue tr tm->when retrnsmt uid timeout inode
+         0: 00000000:0050 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 41
+         1: 0200580A:0050 030200C0:9C40 01 00000000:00000000 00:00000000 00000000 0 0 42
+         2: 0200580A:9C41 090200C0:1538 01 00000000:00000000 00:00000000 00000000 0 0 43",
+    );
+    assert_eq!(Vec::from_iter(sample.contained.open()), [42]);
+    sample
+}
+
 #[test]
 fn a_group_moves_only_on_good_evidence() {
     type Prepare = fn(&mut Primary);
@@ -110,7 +123,8 @@ fn a_group_moves_only_on_good_evidence() {
     let maintained: Prepare = |it| _ = it.add("db.service", Phase::Stopped);
     let silent: Prepare = |it| _ = it.add("cluster-probe-1.service", Phase::InTransition);
 
-    let rows: [Row; 17] = [
+    let rows: [Row; 18] = [
+        ("probe of a busy container", late, contained, Some(300)),
         ("reload", reloaded, hung, Some(90)),
         ("probe after a reload", reloading, idle, Some(90)),
         ("long request", nothing, holding, Some(300)),
@@ -221,4 +235,31 @@ fn a_fault_after_a_cure_is_a_new_one() {
         primary.run(healthy, idle);
         assert_eq!(primary.crash_for(100).is_some(), moves);
     }
+}
+
+#[test]
+fn a_server_of_the_previous_primary_is_up_only_once_it_listens() {
+    let text = include_str!("../../../../../kdl-examples/workloads/nginx.kdl");
+    let mut group = Config::parse("", text).unwrap().groups.remove(0);
+    group.probes.clear();
+    let mut primary = Primary::new(true);
+    primary.supervisor = Supervisor::new(&group, None);
+    primary.progress = Progress::default();
+    primary
+        .supervisor
+        .expect_servers(&[unit_hash("web.service")]);
+    primary.restart();
+
+    let is_up =
+        |it: &Primary| !it.supervisor.is_down(it.now) && !it.supervisor.is_on_probation(false);
+    for _ in 0..60 {
+        primary.step(Sample::default());
+        assert!(!is_up(&primary));
+    }
+    primary.step(idle(0));
+    assert!(is_up(&primary));
+    assert_eq!(
+        primary.supervisor.server_units(),
+        [unit_hash("web.service")]
+    );
 }
