@@ -7,6 +7,8 @@ use hotspare_core::lease::SUSPENSION_MAX;
 use hotspare_daemon::say_error;
 use hotspare_ipc::gate_files;
 use hotspare_os::files;
+use hotspare_os::invocation::LastInvocation;
+use hotspare_os::systemctl::value;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
@@ -100,7 +102,7 @@ impl Suspension {
         }
     }
 
-    /// Repeats the starts that had to fail, without waiting for systemd.
+    /// Repeats the starts and reloads that had to fail, without waiting for systemd.
     pub fn end(self) {
         if self.postponed.is_empty() {
             return;
@@ -109,9 +111,20 @@ impl Suspension {
             .stack_size(256 << 10)
             .spawn(move || {
                 for unit in &self.postponed {
+                    let keys = format!("ReloadResult,{}", LastInvocation::PROPERTIES);
+                    let shown = crate::systemd::show(&keys, &[unit]).unwrap_or_default();
+                    let verb = match value(&shown, "ReloadResult") {
+                        _ if value(&shown, "ActiveState") != "active"
+                            && LastInvocation::read(&shown).was_stopped() =>
+                        {
+                            continue;
+                        }
+                        "" | "success" => "start",
+                        _ => "reload",
+                    };
                     // The job mode keeps this from replacing a stop.
                     if let Err(failure) =
-                        crate::systemd::run("start --no-block --job-mode=fail", &[unit])
+                        crate::systemd::run(&format!("{verb} --no-block --job-mode=fail"), &[unit])
                     {
                         say_error!("{failure}");
                     }

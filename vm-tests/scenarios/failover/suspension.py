@@ -31,6 +31,23 @@ with subtest("the backstop freezes the group of a hung gate, and kills it when i
         await_suspension()
     primary.wait_until_fails("pgrep -x nginx", timeout=10)
 
+with subtest("a reload is repeated afterwards, and a restart that has begun goes on"):
+    primary, standby = protected(alpha, beta)
+    gate = primary.get_unit_property("cluster-lease", "InvocationID")
+    settings = r"[Service]\nExecReload=touch /run/reloaded\nExecStop=sleep 3\nTimeoutStopSec=90\n"
+    for node in (alpha, beta):
+        node.succeed(f"printf '{settings}' | systemctl edit --runtime --stdin nginx")
+    with blackout(witness, primary, standby):
+        await_suspension()
+        primary.execute("systemctl reload nginx")
+    primary.wait_for_file("/run/reloaded", timeout=20)
+    primary.succeed("systemctl restart --no-block nginx")
+    with blackout(witness, primary, standby):
+        await_suspension()
+        primary.succeed("sleep 3")
+    protected(alpha, beta)
+    t.assertEqual(primary.get_unit_property("cluster-lease", "InvocationID"), gate)
+
 for command in ("systemctl kill -s KILL cluster-lease", "systemctl stop nginx", "systemctl stop hotspare-leased"):
     with subtest(f"`{command}` ends a suspension"):
         primary, standby = protected(alpha, beta)
