@@ -416,7 +416,7 @@ impl MessageContext<'_> {
                 )
             }
             RequestOutcome::Lost => {
-                "the primary lost its lease during the switchover; automatic failover follows"
+                "the lease was not handed over; automatic failover follows if the primary has lost it"
                     .into()
             }
             RequestOutcome::TimedOut => {

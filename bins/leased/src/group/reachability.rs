@@ -76,8 +76,9 @@ impl GroupDriver {
             .then(|| self.lease.status());
         let is_primary = held.is_some_and(|status| status.role_up) && !self.lease.is_suspended();
         let is_down = self.is_down();
+        let is_complete = is_primary && !is_down && self.stopped().is_empty();
         let role = match is_primary {
-            true if !is_down && self.stopped().is_empty() => Role::Serving,
+            true if is_complete => Role::Serving,
             true => Role::Incomplete,
             false => Role::Observer,
         };
@@ -116,7 +117,7 @@ impl GroupDriver {
                     &fields,
                 );
             }
-            (Some(since), None) if tracker.monitor.is_reached() && !is_down => {
+            (Some(since), None) if tracker.monitor.is_reached() && is_complete => {
                 tracker.unreachable_since = None;
                 self.log_restored(me, None, now.saturating_sub(since));
             }

@@ -23,7 +23,7 @@ const LOOP_DELAY_MAX: Duration = Duration::from_secs(55);
 const RESUME_TIME: Duration = Duration::from_secs(3);
 /// systemd drops a unit's `OnFailure=` while the previous one runs. A failure is passed on if it is this late.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A service that has crashed, here or on the previous primary, is up once it has run for this long.
+/// A service is up once it has run for this long, if it has crashed before, or may listen before it is ready.
 pub const PROBATION: Duration = Duration::from_secs(5);
 /// A move has helped if the whole group then works for this long.
 const CURE_TIME: Duration = Duration::from_secs(60);
@@ -272,21 +272,13 @@ impl Supervisor {
         self.note_health(&holding, now);
         self.term.is_on_probation = self.evidence.services.iter().any(|it| {
             (holding.suspects(&it.unit) && !it.is_forking
-                || it.is_known_server && !self.has_opened(it)
+                || it.is_known_server
                 || self.evidence.crashes.contains_key(&it.unit))
                 && it.age(now) < PROBATION
         });
         self.term.reasons = self.find_reasons(&holding);
         self.term.recoveries = self.find_recoveries(&holding, now);
         decision
-    }
-
-    /// Returns whether a service listens, and keeps no first client waiting.
-    fn has_opened(&self, service: &Service) -> bool {
-        let mut stalls = self.evidence.stalls().map(|(_, stall)| stall);
-        self.servers.contains(&service.invocation)
-            && !stalls
-                .any(|it| it.unit == service.unit && matches!(it.symptom, Symptom::Starting(_)))
     }
 
     fn note_health(&mut self, holding: &Holding, now: Instant) {
@@ -582,7 +574,9 @@ impl Supervisor {
     /// the role has come up.
     pub fn is_on_probation(&self, is_role_new: bool) -> bool {
         let mut services = self.evidence.services.iter();
+        let mut stalls = self.evidence.stalls().filter(|(it, _)| it.is_known_server);
         self.term.is_on_probation
+            || stalls.any(|(_, it)| matches!(it.symptom, Symptom::Starting(_)))
             || is_role_new && services.any(|it| it.is_listed && it.phase == Phase::Stopped)
     }
 
