@@ -228,8 +228,10 @@ impl Supervisor {
                 *kill_at = kill_at.or(is_faulty.then_some(now + STOP_TIMEOUT));
             }
         }
-        self.term.causes.retain(|it| it.unit != finding.unit);
-        self.term.causes.push(finding.clone());
+        // The first cause dates the outage.
+        if self.term.causes.iter().all(|it| it.unit != finding.unit) {
+            self.term.causes.push(finding.clone());
+        }
     }
 
     /// Updates the reasons and recoveries.
