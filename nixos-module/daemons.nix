@@ -164,6 +164,12 @@ in
         hotspare-leased = lib.mkMerge [
           (daemon isCandidate)
           (reloadInPlace "hotspare-leased")
+          {
+            serviceConfig.ExecStop = [
+              ""
+              "-+/run/current-system/sw/bin/hotspare-gate %n --act leave"
+            ];
+          }
         ];
         # A restart would wait for a disk that hangs. The generator makes the arbiter want the instances, so
         # its restart starts that of a new disk. That of a former disk exits when it reloads. None gets the key.

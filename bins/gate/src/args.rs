@@ -11,7 +11,7 @@ use std::path::PathBuf;
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-gate", version)]
 pub struct Args {
-    /// The group to guard; for `give-up`, GROUP:UNIT.
+    /// The group to guard; for `give-up`, GROUP:UNIT; for `leave`, the daemon's unit.
     pub group: String,
     /// The slice that the group's services run in [default: cluster-GROUP.slice].
     #[arg(long, value_name = "SLICE")]
@@ -80,6 +80,8 @@ pub enum Action {
     Demote,
     /// Start the standby role until one of the roles is active (hotspare-enter.service).
     Enter,
+    /// Release the groups that need a daemon which is being stopped (its ExecStop=).
+    Leave,
 }
 
 impl Args {

@@ -11,6 +11,7 @@ mod cleanup;
 mod enter;
 mod guard;
 mod lease_client;
+mod leave;
 mod premount;
 mod prove;
 mod remnants;
@@ -67,6 +68,7 @@ pub fn main() -> ExitCode {
         Action::AwaitProof => cleanup::await_proof(&args),
         Action::Demote => replica::stop(&args),
         Action::Enter => enter::run(&args.group),
+        Action::Leave => leave::run(&args.group),
         Action::Refresh => prove::refresh(),
         Action::Strays => strays::handle_reported(),
         Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),
