@@ -7,7 +7,6 @@ import fcntl
 import hashlib
 import json
 import os
-import shlex
 import shutil
 import subprocess
 import tempfile
@@ -35,7 +34,10 @@ BUILT = Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target")) / ("debug" if 
 PACKAGES = (
     "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,nginx-light,netcat-openbsd,curl,nftables,less,kmod,tcpdump,strace,keepalived,jq,postgresql-client,fence-agents-ipmilan,openipmi,prometheus,prometheus-node-exporter"
 )
-SUITE = "trixie"
+STABLE = "trixie"
+SUITE = os.environ.get("DEBIAN") or STABLE  # forky has the systemd and the message bus of NixOS
+if SUITE != STABLE:
+    PACKAGES += ",dbus-broker"
 UNUSED_LAYER_SECONDS = 2 * 24 * 3600  # longer than any run
 # What a machine has on which somebody begins, and ssh.
 STOCK = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,nginx-light,curl,jq,apt,nftables,openssh-server,openssh-client"
@@ -98,16 +100,17 @@ def mirror() -> str:
     return ""
 
 
-def apt_proxies() -> dict[str, str]:
-    """Returns apt's proxies as environment variables, because mmdebstrap ignores the host's apt.conf."""
-    found = sh("apt-config", "shell", "http_proxy", "Acquire::http::Proxy", "https_proxy", "Acquire::https::Proxy")
-    return dict(word.split("=", 1) for word in shlex.split(found) if "://" in word)
+def apt_options() -> list[str]:
+    """Returns the host's download settings as options for mmdebstrap, which ignores apt.conf."""
+    lines = sh("apt-config", "dump", "--no-empty", "Acquire").splitlines()
+    return [f"--aptopt={line}" for line in lines if not line.startswith(("Acquire::IndexTargets", "Acquire::Changelogs", "Acquire::Snapshots"))]
 
 
 def stock(log: Log, suite: str) -> Path:
     """A Debian without anything of ours; behind its name there may be packages that a scenario needs besides. The older one has the other message bus, too, and Debian takes that if it is there."""
     suite, *more = suite.split()
-    packages = ",".join([STOCK, *more] if suite == SUITE else [STOCK, "dbus-broker", *more])
+    suite = suite.replace(STABLE, SUITE)
+    packages = ",".join([STOCK, *more] if suite == STABLE else [STOCK, "dbus-broker", *more])
     return debian(log, packages, "stock machines", suite=suite)
 
 
@@ -127,8 +130,8 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
                 raise MachineError(f"cannot install from {newer}: apt knows no Debian mirror\nSet DEBIAN_MIRROR to the URL of one.")
             sources = [f"deb {site} {suite} main" for suite in (suite, newer)] if newer else site.split()
             done = subprocess.run(
-                ["mmdebstrap", "--variant=minbase", "--dpkgopt=force-unsafe-io", f"--include={packages}", suite, str(tar), *sources],
-                capture_output=True, text=True, check=False, env=os.environ | apt_proxies(),
+                ["mmdebstrap", "--variant=minbase", "--dpkgopt=force-unsafe-io", *apt_options(), f"--include={packages}", suite, str(tar), *sources],
+                capture_output=True, text=True, check=False,
             )
             if done.returncode != 0:
                 raise MachineError(f"mmdebstrap failed:\n{done.stderr[-2000:]}")
@@ -137,6 +140,7 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
             sh("tar", "-xf", str(tar), "-C", str(fresh))
             tar.unlink()
             (fresh / "etc/dpkg/dpkg.cfg.d/99mmdebstrap").unlink(missing_ok=True)  # from now on, dpkg syncs as usual
+            (fresh / "etc/apt/apt.conf.d/99mmdebstrap").unlink(missing_ok=True)
             fresh.rename(tree)
     return tree
 

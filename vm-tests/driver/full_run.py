@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
@@ -26,7 +26,7 @@ PROGRAMS = ("Cargo.toml", "Cargo.lock", "bins", "crates", "units", "packaging", 
 TEST_BED = [REPO / name for name in ("flake.nix", "nixos-module", "tests/nixos", "vm-tests/default.nix", "vm-tests/nixos")]
 LABS = 2
 # These would select only a part of a test, or other programs.
-OVERRIDES = "CAPTURE CUTS FAULT FAULTS HOTSPARE_LAB KERNEL LABS MAKEFLAGS MINUTES NAME NIXOS PART PROFILE QUICK RUNS SEED SEEDS SERVERS SPEC STALL WITHOUT"
+OVERRIDES = "CAPTURE CUTS DEBIAN FAULT FAULTS HOTSPARE_LAB KERNEL LABS MAKEFLAGS MINUTES NAME NIXOS PART PROFILE QUICK RUNS SEED SEEDS SERVERS SPEC STALL WITHOUT"
 BY_PRODUCT = re.compile(r"(^|/)(__pycache__/|[.#])|(~|\.orig|\.rej)$")
 
 
@@ -72,6 +72,7 @@ def with_inputs(paths: list[Path]) -> list[Path]:
 def scenarios(harness: str) -> list[Test]:
     runner = runpy.run_path(str(TESTS / "run"))
     test_bed = digest_of(TEST_BED, harness)
+    smoke = re.findall(r"^SMOKE = (.*)", (REPO / "Makefile").read_text(), re.MULTILINE)[0].split()
     tests = []
     for name, path in runner["SCENARIOS"].items():
         text = path.read_text()
@@ -86,6 +87,8 @@ def scenarios(harness: str) -> list[Test]:
         command = ["make", "-s", "vm" if is_virtual else "lab", f"NAME={name}"]
         is_nixos = path.parent.name == "nixos"
         tests.append(Test(name, command, digest_of(inputs, test_bed if is_nixos else harness), runs_alone, obstacle=obstacle))
+        if name in [*smoke, "setup-findings", "isolate-network"] or is_nixos and not is_virtual:
+            tests.append(replace(tests[-1], name=f"forky-{name}", command=[*command, "DEBIAN=forky"]))
         if path in runner["FLAKE_TESTS"] and not is_nixos:
             tests.append(Test(f"flake-{name}", [*command, "NIXOS=1"], digest_of(inputs, test_bed), runs_alone, obstacle=obstacle))
     return [test for test in tests if not test.name.startswith("bench-")]

@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from cluster import LAB
+from cluster import LAB, STABLE, SUITE
 from machine import Log
 from nspawn import sh
 
@@ -64,6 +64,8 @@ def with_packages(log: Log, base: Path, packages: Sequence[str], earlier: Sequen
         isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", f"--wd={scratch}"]
         sh(*isolated, "sh", "-ec", INSTALL, "sh", lower, str(LAB / f"lists-{base.name}"), *packages)
 
+    if SUITE != STABLE:
+        packages = [name.replace("postgresql-17", "postgresql-18") for name in packages]
     lower = with_packages(log, base, earlier) if earlier else str(base)
     if not packages:
         return lower

@@ -1,4 +1,5 @@
 # The flake in docs/nixos.md serves nginx, survives a power cut, and is upgraded and rolled back without a failover.
+# lab-healthy: yes
 from fixtures.nixos_steps import HOSTNAME_PAGE, switch_command, switch_without_failover, wait_until_healthy
 from machines.nixos_store import documented
 
@@ -59,6 +60,7 @@ with subtest("a switch upgrades the daemons and nginx without a failover"):
     old_program, pid = beta.succeed(program), beta.get_unit_property("hotspare-leased.service", "MainPID")
     switch_without_failover(second, beta, witness, alpha)
     t.assertNotEqual(beta.succeed(program), old_program)
+    beta.succeed("test /proc/$(systemctl show -P MainPID hotspare-backstop)/exe -ef /run/current-system/sw/bin/hotspare-gate")
     t.assertEqual(beta.get_unit_property("hotspare-leased.service", "MainPID"), pid)
     client.wait_until_succeeds("curl -sf http://vip/new")
 

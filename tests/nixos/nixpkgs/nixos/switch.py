@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import re
 import subprocess
 import sys
@@ -51,12 +52,13 @@ def jobs_for(name: str) -> list[str]:
     old, new = read_unit(OLD, name), read_unit(NEW, name)
     if old is None:  # generated or transient
         return []
-    if new is None:
+    has_lost_drop_in = "@" in name and (OLD / UNITS / f"{name}.d").exists() and not (NEW / UNITS / f"{name}.d").exists()
+    if new is None or has_lost_drop_in:
         return ["stop"] if flag(old, "X-StopOnRemoval", True) else []
     if name.endswith(".target"):
         start = [] if flag(new, "RefuseManualStart") or flag(new, "X-OnlyManualStart") else ["start"]
         return ["stop", *start] if flag(new, "X-StopOnReconfiguration") else start
-    if old == new or name.endswith((".slice", ".socket")):
+    if old == new or name.endswith((".path", ".slice", ".socket")):
         return []
     if flag(new, "X-ReloadIfChanged") or {**old, "X-Reload-Triggers": []} == {**new, "X-Reload-Triggers": []}:
         return ["reload"]
@@ -65,26 +67,64 @@ def jobs_for(name: str) -> list[str]:
     return ["stop", "start"] if name.endswith(".service") and flag(new, "X-StopIfChanged", True) else ["restart"]
 
 
+def plan() -> dict[str, list[str]]:
+    """Returns the jobs by unit. A socket-activated service stops with its socket, and only that starts again."""
+    jobs = {name: jobs_for(name) for name in list_units("active,activating")}
+    for name in [name for name in jobs if name.endswith(".service") and jobs[name] == ["stop", "start"]]:
+        named = " ".join((read_unit(NEW, name) or {}).get("Sockets", [])).split()
+        for socket in set(named or [name.removesuffix("service") + "socket"]) & set(jobs):
+            if read_unit(NEW, socket):
+                jobs |= {socket: ["stop", "start"], name: ["stop"]}
+    return jobs
+
+
+def run_each(job: str, names: list[str]) -> bool:
+    """Queues each job on its own, in an order that differs between systems, and then waits for all."""
+    random.Random(f"{OLD} {NEW}").shuffle(names)
+    print(f"{job}: {' '.join(names)}", file=sys.stderr)
+    calls = []
+    for name in names:
+        calls.append(subprocess.Popen(["systemctl", job, "--", name]))
+        time.sleep(0.02)
+    statuses = [call.wait() for call in calls]
+    return not any(statuses)
+
+
+def restart_addresses() -> None:
+    """Stands for the network-addresses units, which delete the node's static addresses and add them again."""
+    for link in json.loads(subprocess.check_output(["/usr/sbin/ip", "-json", "address", "show", "permanent", "scope", "global"])):
+        for it in filter(None, link["addr_info"] if link.get("ifname", "").startswith("eth") else []):
+            address = [f"{it['local']}/{it['prefixlen']}", "dev", link["ifname"]]
+            subprocess.check_call(["/usr/sbin/ip", "address", "delete", *address])
+            subprocess.check_call(["/usr/sbin/ip", "address", "replace", *address, *["nodad"] * (it["family"] == "inet6")])
+
+
+def tmpfiles_rules(system: Path) -> list[str]:
+    return [file.read_text() for file in sorted(system.glob("etc/tmpfiles.d/*"))]
+
+
 def main(action: str) -> int:
     if os.environ.get("NIXOS_NO_CHECK") != "1" and subprocess.call(["bash", "-eu", NEW / "pre-switch-checks", NEW, action]):
         return 1
     if action == "switch":
         subprocess.check_call(["ln", "-sfT", NEW, "/nix/var/nix/profiles/system"])
         subprocess.check_call(["sync", "-f", "/nix/var"])
-    jobs = {name: jobs_for(name) for name in list_units("active,activating")}
+    jobs = plan()
 
     def run(job: str) -> bool:
-        names = [name for name in jobs if job in jobs[name]]
-        print(f"{job}: {' '.join(names)}", file=sys.stderr)
-        return not names or subprocess.call(["systemctl", job, "--", *names]) == 0
+        return run_each(job, [name for name in jobs if job in jobs[name]])
 
     results = [run("stop")]
     subprocess.check_call([NEW / "activate"])
+    systemctl("daemon-reexec")
     systemctl("reset-failed")
     systemctl("daemon-reload")
     systemctl("restart", "sysinit-reactivation.target")
-    results.append(subprocess.call(["systemd-tmpfiles", "--create", "--remove", "--exclude-prefix=/dev"]) in (0, os.EX_DATAERR, os.EX_CANTCREAT))
-    results += [run("reload"), run("restart"), run("start")]
+    if tmpfiles_rules(OLD) != tmpfiles_rules(NEW):
+        results.append(subprocess.call(["systemd-tmpfiles", "--create", "--remove", "--exclude-prefix=/dev"]) in (0, os.EX_DATAERR, os.EX_CANTCREAT))
+    results.append(run("reload"))
+    restart_addresses()
+    results += [run("restart"), run("start")]
     time.sleep(0.25)  # the minimum time for which NixOS lets events settle
     crashing = [name for name in list_units("auto-restart") if systemctl("show", "-P", "ExecMainStatus", name).strip() != "0"]
     if failed := list_units("failed") + crashing:

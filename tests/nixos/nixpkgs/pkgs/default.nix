@@ -76,7 +76,7 @@ let
       libvirt = "libvirt-clients";
       lvm2 = "lvm2 dmsetup";
       ocf-resource-agents = "resource-agents";
-      postgresql = "postgresql-17 postgresql-client-17";
+      postgresql = "postgresql-17 postgresql-client-17 postgresql-18 postgresql-client-18";
       util-linux = "util-linux mount bsdutils";
     }
     // {
@@ -88,9 +88,10 @@ let
           "ln -s /usr/bin/{awk,nc,which} $out/bin; ln -s /usr/bin/bash $out/bin/sh";
       systemd = fromDebian "systemd" "systemd systemd-sysv udev" ''
         mkdir -p $out/example/systemd/system
-        for unit in $(files systemd udev dbus dbus-system-bus-common | sed -n '/getty/d; s,^/usr/lib/systemd/system/,,p'); do
+        for unit in $(files systemd udev dbus dbus-broker dbus-system-bus-common | sed -n '/getty/d; /ldconfig/d; s,^/usr/lib/systemd/system/,,p'); do
           echo "$unit"
         done | tar -c -C /debian/usr/lib/systemd/system --no-recursion -T - | tar -x -C $out/example/systemd/system
+        [ ! -e $out/example/systemd/system/dbus-broker.service ] || mv $out/example/systemd/system/dbus{-broker,}.service
       '';
 
       writeText = writeFile "444" "";
