@@ -138,7 +138,10 @@ in
     # stops it only if it removes hotspare.
     systemd.services.hotspare-leave = {
       description = "Stop the hotspare groups before a switch removes hotspare";
-      wantedBy = [ "multi-user.target" ];
+      wantedBy = [
+        "multi-user.target"
+        "hotspare.target"
+      ];
       wants = [ "hotspare.target" ];
       partOf = [ "hotspare.target" ];
       after = [
@@ -157,6 +160,7 @@ in
       };
       preStop = ''
         [ "$(systemctl is-system-running)" != stopping ] || exit 0
+        ! systemctl list-jobs hotspare-leave.service | grep -qw restart || exit 0
         while :; do
           systemctl stop 'hotspare-enter*.service' cluster-{primary,standby}'*.target' || true
           systemctl show -P ActiveState 'cluster-lease*.service' | grep -Eqx 'active|.*ing' || break

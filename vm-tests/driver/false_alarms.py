@@ -15,6 +15,9 @@ HOST_CAUSES = ("near-miss", "link-quality", "slow-disk")
 SAMPLE = """export RUNTIME_DIRECTORY=$(mktemp -dp /run); hotspare-health --every 20ms >/dev/null 2>&1 &
 for _ in 1 2 3 4; do until mv $RUNTIME_DIRECTORY/{found,seen} 2>/dev/null; do sleep 0.02; done; done
 kill $!; cat $RUNTIME_DIRECTORY/seen"""
+# Likewise, the footprint monitor needs a round on the primary and two on a standby.
+COMPARE = """! systemctl -q is-active hotspare-footprint || {
+cd /var/lib/hotspare-footprint; touch request; while [ -e request ]; do sleep 0.2; done; }"""
 
 
 def alarms(node: Nspawn) -> list[str]:
@@ -29,5 +32,7 @@ def alarms(node: Nspawn) -> list[str]:
 
 def assert_none(nodes: Collection[Nspawn]) -> None:
     """Allows for the time in which the findings about the scenario's own faults clear."""
+    for node in [*nodes] * 3:
+        node.succeed(COMPARE)
     if not until(lambda: not any(map(alarms, nodes)) or None, 45, 2):
         raise AssertionError(f"false alarms: {[text for node in nodes for text in alarms(node)]}")

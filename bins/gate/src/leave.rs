@@ -2,6 +2,7 @@
 
 use crate::systemd::{self, target_dependencies, unit_name};
 use hotspare_daemon::{notify, say};
+use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl::{self, value};
 use hotspare_os::{files, paths, wait};
@@ -9,7 +10,8 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Runs as `ExecStop=` of the lease client or a replication engine. A restart leaves the groups running.
+/// Runs as `ExecStop=` of such a daemon. A restart leaves the groups running, and so does a pause, in which no node
+/// would take over.
 pub fn run(daemon: &str) -> Result<Exit> {
     let gates = files::names(paths::GATES);
     let groups = Vec::from_iter(gates.filter_map(|it| it.strip_suffix(".open").map(String::from)));
@@ -22,6 +24,8 @@ pub fn run(daemon: &str) -> Result<Exit> {
     let volume = daemon
         .strip_prefix("hotspare-replicate@")
         .map(|instance| format!("hotspare-volume@{instance}"));
+    let status = Client::leased().and_then(|mut it| it.call(&ControlRequest::Status));
+    let is_paused = matches!(status, Ok(ControlReply::Status(it)) if it.paused);
     let mut stopping = Vec::new();
     for group in &groups {
         if let Some(volume) = &volume
@@ -29,17 +33,22 @@ pub fn run(daemon: &str) -> Result<Exit> {
         {
             continue;
         }
-        say!("{group}: releasing the primary role, because {daemon} is stopping");
-        stopping.extend(running_gate(group).map(|gate| (group, gate)));
-        systemd::run(
-            "start --no-block",
-            &[unit_name(group, "cluster-yield", "target")],
-        )?;
+        let Some((gate, is_stopping)) = running_gate(group).filter(|it| it.1 || !is_paused) else {
+            continue;
+        };
+        stopping.push((group, gate));
+        if !is_stopping {
+            say!("{group}: releasing the primary role, because {daemon} is stopping");
+            systemd::run(
+                "start --no-block",
+                &[unit_name(group, "cluster-yield", "target")],
+            )?;
+        }
     }
 
     let have_stopped = wait::until(TIMEOUT, 100, || {
         notify::extend_timeout(Duration::from_secs(10));
-        stopping.retain(|(group, gate)| running_gate(group).as_ref() == Some(gate));
+        stopping.retain(|(group, gate)| running_gate(group).is_some_and(|it| it.0 == *gate));
         stopping.is_empty()
     });
     ensure!(
@@ -47,13 +56,21 @@ pub fn run(daemon: &str) -> Result<Exit> {
         No,
         "the groups have not stopped within five minutes"
     );
+    if daemon.starts_with("hotspare-arbiter") {
+        std::thread::sleep(Duration::from_secs(2)); // the successor needs this vote
+    }
     Ok(Exit::Done)
 }
 
-/// Returns the invocation of the group's gate, until its stop proof is complete.
-fn running_gate(group: &str) -> Option<String> {
+/// Returns the invocation of the group's gate and whether it has a job, until its stop proof is complete.
+fn running_gate(group: &str) -> Option<(String, bool)> {
     let gate = unit_name(group, "cluster-lease", "service");
-    let shown = systemd::show("ActiveState,InvocationID", &[gate]).ok()?;
+    let shown = systemd::show("ActiveState,InvocationID,Job", &[gate]).ok()?;
     let has_ended = matches!(value(&shown, "ActiveState"), "inactive" | "failed");
-    (!has_ended).then(|| value(&shown, "InvocationID").into())
+    (!has_ended).then(|| {
+        (
+            value(&shown, "InvocationID").into(),
+            !matches!(value(&shown, "Job"), "" | "0"),
+        )
+    })
 }

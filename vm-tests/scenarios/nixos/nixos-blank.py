@@ -37,7 +37,7 @@ with subtest("a first deployment needs no command"):
 with subtest("a reinstalled first candidate creates nothing, although the voters have lost the in-sync set"):
     for node in nodes:
         node.succeed("systemctl stop hotspare-arbiter; rm -r /var/lib/hotspare-arbiter/*")
-    alpha.wait_for_unit("cluster-standby.target")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep suspended")
     alpha.succeed(f"systemctl stop hotspare-replicate@data; rm -r {DISK} /var/lib/hotspare-replicate/*; truncate -s {SIZE} {DISK}")
     for node in nodes:
         node.crash()

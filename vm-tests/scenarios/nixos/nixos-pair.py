@@ -25,9 +25,15 @@ beta.start()
 wait_until_healthy(alpha)
 switch_without_failover(second, alpha, beta)
 
+with subtest("restarting the target moves nothing, and starting it undoes a stop"):
+    alpha.succeed("systemctl restart hotspare.target")
+    beta.succeed("systemctl stop hotspare.target; systemctl start hotspare.target")
+    beta.wait_for_unit("cluster-standby.target", timeout=20)
+    wait_until_healthy(alpha)
+
 with subtest("an operator takes over after a power cut"):
     alpha.crash()
-    beta.wait_until_fails("hotspare status")
+    beta.succeed("sleep 6")  # the outage budget
     beta.succeed("hotspare force --takeover-from alpha --yes", timeout=120)
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta")
     alpha.start()

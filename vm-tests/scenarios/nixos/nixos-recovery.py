@@ -84,10 +84,10 @@ with subtest("the cluster starts when only the documented state has survived"):
 with subtest("force restores service on a read-only /etc"):
     beta.crash()
     witness.crash()
-    alpha.wait_for_unit("cluster-standby.target")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep suspended")
     alpha.wait_until_fails("(hotspare status -v || true) | grep '(quorum)'")
     alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason 'a fire destroyed both machines'")
-    alpha.wait_for_unit("cluster-primary.target")
+    alpha.wait_until_succeeds("curl -s -m 1 http://vip/")
     t.assertEqual(missing_options(), [LOST])
 
 with subtest("the override survives a boot"):

@@ -18,6 +18,7 @@ for node, flag in ((alpha, "--first"), (beta, "")):
 primary, standby = protected(alpha, beta)
 gate = primary.get_unit_property("cluster-lease", "InvocationID")
 primary.succeed(*(f"systemctl restart {daemon}" for daemon in DAEMONS))
+primary.succeed("hotspare pause", *(f"systemctl stop {daemon}; systemctl start {daemon}; sleep 2" for daemon in DAEMONS), "hotspare resume")
 protected(alpha, beta)
 t.assertEqual(primary.get_unit_property("cluster-lease", "InvocationID"), gate)
 

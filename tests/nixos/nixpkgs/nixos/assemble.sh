@@ -1,6 +1,6 @@
 # Assembles a system in $out by the rules of NixOS. In particular, a duplicate link fails the build.
 
-mkdir -p "$out"/{sw/bin,unit-files,etc/{systemd/system-generators,dbus-1/system.d,udev/rules.d}}
+mkdir -p "$out"/{sw/bin,etc/{systemd/system-generators,dbus-1/system.d,udev/rules.d}}
 cd "$out"
 units=etc/systemd/system
 
@@ -30,14 +30,13 @@ add_etc() {
 }
 
 add_unit() {
-    local name=$1 strategy=$2 wanted_by=$3 required_by=$4 text=$5 other
-    printf %s "$text" > "unit-files/$name"
-    if [ -z "$text" ]; then
+    local name=$1 strategy=$2 wanted_by=$3 required_by=$4 file=$5 other
+    if [ -z "$file" ]; then
         ln -sf /dev/null "$units/$name"
     elif [ "$strategy" = asDropin ] || [ -e "$units/$name" ]; then
-        link "$out/unit-files/$name" "$units/$name.d/overrides.conf"
+        link "$file" "$units/$name.d/overrides.conf"
     else
-        link "$out/unit-files/$name" "$units/$name"
+        link "$file" "$units/$name"
     fi
     for other in $wanted_by; do link "../$name" "$units/$other.wants/$name"; done
     for other in $required_by; do link "../$name" "$units/$other.requires/$name"; done

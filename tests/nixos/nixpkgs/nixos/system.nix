@@ -54,7 +54,7 @@ let
             unit.overrideStrategy
             (toString unit.wantedBy)
             (toString unit.requiredBy)
-            unit.text
+            (if unit.text == "" then "" else "${pkgs.writeText "unit" unit.text}")
           ]
         )}
         ${commands config.systemd.generators (
