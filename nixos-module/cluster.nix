@@ -166,6 +166,7 @@ let
       ++ setting "priority" options.priority
       ++ setting "hostname" options.hostName
       ++ setting "footprint" options.footprint
+      ++ repeated "sync-path" options.syncPaths
       ++ setting "address-order" options.addressOrder
       ++ mapAttrsToList (volume name) options.volumes
       ++ ifSet options.replica replica

@@ -91,7 +91,9 @@ in
     (mkIf cfg.enable {
       systemd.services.hotspare-footprint =
         let
-          isEnforced = lib.any (group: group.footprint == "enforce") (lib.attrValues localGroups);
+          isEnforced = lib.any (group: group.footprint == "enforce" || group.syncPaths != [ ]) (
+            lib.attrValues localGroups
+          );
           isWanted = cfg.footprint.enable || isEnforced;
         in
         {

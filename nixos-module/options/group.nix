@@ -102,6 +102,9 @@ in
         Units that run only on the primary. They start in this order and stop in reverse order.
         Also list the sockets, timers and paths that activate them.''
     );
+    syncPaths = example [ "/var/lib/acme" ] (
+      listOf (types.strMatching "/.+") "Small files and directories outside the Nix store that the standbys copy from the primary. Run `hotspare drift --copy-from NODE` once to begin."
+    );
     standbyServices = listOf unitName "Units that run only on standby nodes.";
     addresses = listOf (types.submodule address) "Floating IP addresses. They are added after the services have started and removed before they stop.";
     addressOrder = defaultsTo "last" (types.enum [

@@ -53,7 +53,11 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         } => voters::change(&nodes, confirmation),
         Command::AddNode { node, yes } => members::add(&node, yes),
         Command::RemoveNode { node, yes } => members::remove(&node, yes),
-        Command::ReplaceNode { node, yes } => members::replace(&node, yes),
+        Command::ReplaceNode {
+            node,
+            copy_from,
+            yes,
+        } => members::replace(&node, copy_from.as_deref(), yes),
         Command::Dissolve { yes } => members::dissolve(yes),
         Command::Install { remove } => install::install(files, remove),
         Command::Node { fault } if !fault.is_empty() => hotspare_drill::inject::run(&fault),

@@ -9,8 +9,11 @@ use std::time::Duration;
 #[command(name = "hotspare-footprint", version)]
 pub struct Args {
     /// Time between two comparisons.
-    #[arg(long, value_name = "SPAN", value_parser = parse_interval)]
-    pub every: Duration,
+    #[arg(long, value_name = "SPAN", value_parser = parse_interval, required_unless_present = "install")]
+    pub every: Option<Duration>,
+    /// Install the files that have arrived for this group (hotspare-files@.service).
+    #[arg(long, value_name = "GROUP", conflicts_with = "every")]
+    pub install: Option<String>,
 }
 
 fn parse_interval(text: &str) -> Result<Duration, &'static str> {

@@ -1,18 +1,21 @@
 //! Monitors one group. A primary sends its manifest, and each standby compares its own files with it.
 
 use super::manifest::{Assembler, Manifest};
+use super::sync::{FileSync, channel::MARK};
 use hotspare_config::Group;
 use hotspare_daemon::say_error;
 use hotspare_daemon::strip_controls;
 use hotspare_footprint::accesses::Accesses;
 use hotspare_footprint::files::{self, Survey};
 use hotspare_footprint::learned::Learned;
-use hotspare_footprint::{UNIT, can_rehearse_on, is_replicated, load, save, state_file};
+use hotspare_footprint::{
+    START_CHECK, UNIT, can_rehearse_on, is_replicated, load, save, state_file, versions,
+};
 use hotspare_ipc::health::runs_here;
 use hotspare_ipc::{ControlReply, ControlRequest, moves};
 use hotspare_node::control;
-use hotspare_os::paths;
-use hotspare_protocol::footprint::Footprint;
+use hotspare_os::{paths, systemctl};
+use hotspare_protocol::footprint::{Entries, Footprint};
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -52,6 +55,9 @@ pub struct GroupMonitor {
     /// The paths that the last round has found. Only those that the next one confirms are reported.
     suspects: BTreeSet<String>,
     findings: Findings,
+    sync: Option<FileSync>,
+    /// The local files at the time of the last start check.
+    checked: Entries,
     /// The next round is due early, because it may confirm or clear a finding.
     pub is_unsettled: bool,
 }
@@ -65,6 +71,12 @@ struct Findings {
 
 impl GroupMonitor {
     pub fn check(&mut self, group: &Group, me: &str, round: &Round) {
+        self.sync.take_if(|it| it.group != *group);
+        if !group.sync_paths.is_empty() {
+            self.sync
+                .get_or_insert_with(|| FileSync::new(group, me))
+                .refresh(&round.scope);
+        }
         self.peers.retain(|name, _| group.candidates.contains(name));
         for name in group.candidates.iter().filter(|name| *name != me) {
             let new = || Peer {
@@ -148,6 +160,7 @@ impl GroupMonitor {
             let entries = files::scan(&roots, &round.scope)?;
             let mut manifest = Manifest::new(roots, &entries);
             manifest.accepted = footprint.accepted;
+            manifest.versions = versions::of_group(group, &round.scope);
             self.pages = manifest.pages();
             findings
                 .notices
@@ -218,12 +231,24 @@ impl GroupMonitor {
                 }
 
                 let entries = files::scan(&manifest.roots(), scope)?;
+                if entries != self.checked
+                    && systemctl::run("start --no-block", START_CHECK).is_ok()
+                {
+                    self.checked.clone_from(&entries);
+                }
+                let other_versions = versions::differences(&manifest.versions, scope);
+                notices.extend(
+                    confirm(other_versions.into_iter().collect())
+                        .map(|it| format!("differs from {name}: {it}")),
+                );
+
                 let is_lacking = |path: &String| {
                     group.enforces_footprint && !entries.contains_key(path) && manifest.needs(path)
                 };
                 let (lacking, other) = manifest
                     .differences(&entries, &footprint.accepted)
                     .into_iter()
+                    .filter(|path| !group.syncs(path))
                     .partition(is_lacking);
                 faults.extend(
                     confirm(lacking).map(|paths| format!("lacks {paths}, which {name} has")),
@@ -238,7 +263,10 @@ impl GroupMonitor {
     }
 
     /// Passes findings and pages to the lease client, and takes the peers' pages from it.
-    pub fn exchange(&mut self, group: &str) {
+    pub fn exchange(&mut self, group: &str, scope: &LocalScope) {
+        if let Some(sync) = &mut self.sync {
+            self.is_unsettled |= sync.turn(scope);
+        }
         if self.unsent.is_empty() {
             self.unsent.clone_from(&self.pages);
         }
@@ -250,10 +278,27 @@ impl GroupMonitor {
         let send = self
             .unsent
             .split_off(self.unsent.len().saturating_sub(count));
+        self.relay(group, send);
+        if self.sync.is_some() {
+            self.relay(group, Vec::new()); // answers the requests that have just arrived
+        }
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.sync.as_ref().is_some_and(FileSync::is_busy)
+    }
+
+    /// Sends the pages `send` and the messages about copied files, and handles those that have arrived.
+    pub fn relay(&mut self, group: &str, mut send: Vec<Vec<u8>>) {
+        let mut faults = self.findings.faults.clone();
+        if let Some(sync) = &mut self.sync {
+            send.extend(sync.messages());
+            faults.extend(sync.faults().iter().map(|it| strip_controls(it)));
+        }
         let request = ControlRequest::Footprint {
             group: group.into(),
             notices: self.findings.notices.clone(),
-            faults: self.findings.faults.clone(),
+            faults,
             send,
         };
 
@@ -264,6 +309,10 @@ impl GroupMonitor {
         };
 
         for (name, page) in received {
+            if page.starts_with(&MARK) {
+                self.sync.iter_mut().for_each(|it| it.receive(&name, &page));
+                continue;
+            }
             let Some(peer) = self.peers.get_mut(&name) else {
                 continue;
             };
@@ -279,7 +328,7 @@ impl GroupMonitor {
 }
 
 /// Lists the candidates that the lease client does not reach.
-fn unreachable(group: &Group) -> Vec<String> {
+pub fn unreachable(group: &Group) -> Vec<String> {
     let candidates = control::group_status(&group.name)
         .into_iter()
         .flat_map(|status| status.candidates);
@@ -290,7 +339,7 @@ fn unreachable(group: &Group) -> Vec<String> {
 }
 
 /// Names the first path and counts the others, because all findings of a node share one datagram.
-fn summarise(paths: &BTreeSet<String>) -> Option<String> {
+pub fn summarise(paths: &BTreeSet<String>) -> Option<String> {
     let first = paths.first()?;
     Some(if paths.len() == 1 {
         first.clone()

@@ -3,6 +3,7 @@
 mod args;
 mod group;
 mod manifest;
+mod sync;
 mod watch;
 
 use group::{GroupMonitor, Round};
@@ -12,25 +13,48 @@ use hotspare_os::{paths, prelude::*};
 use hotspare_volume_steps::scope::{LocalScope, mount_points};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use watch::Watcher;
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while files are being copied.
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(25);
 /// The interval while a finding or a change is unsettled.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs `hotspare-footprint`.
 pub fn main() -> std::process::ExitCode {
-    hotspare_daemon::run(monitor)
+    hotspare_daemon::run(|args: args::Args| match args.every {
+        Some(every) => monitor(every),
+        None => install(&args.install.unwrap_or_default()),
+    })
 }
 
-fn monitor(args: args::Args) -> Result<Exit> {
+fn install(name: &str) -> Result<Exit> {
+    let config =
+        hotspare_node::node::config().context(Exit::Config, "cannot load the configuration")?;
+    let group = config
+        .group(name)
+        .context(Exit::Config, format!("there is no group {name}"))?;
+    sync::install::run(group)
+        .context(Exit::IoErr, name)
+        .map(|()| Exit::Done)
+}
+
+/// Returns when the configuration and the packages last changed.
+fn last_changes() -> [Option<SystemTime>; 2] {
+    let config = std::fs::metadata(hotspare_config::PATH).and_then(|it| it.modified());
+    [config.ok(), hotspare_footprint::versions::last_change()]
+}
+
+fn monitor(every: Duration) -> Result<Exit> {
     let watcher = Watcher::start();
     let mut monitors: BTreeMap<String, GroupMonitor> = BTreeMap::new();
     let request = Path::new(paths::FOOTPRINT_STATE).join(REQUEST);
     loop {
         // A request that arrives during this round needs another one.
         let is_requested = request.exists();
+        let changes = last_changes();
         let here = hotspare_node::node::config_and_name();
         let me = here.as_ref().map_or("", |(_, me)| me);
         let groups: Vec<_> = here
@@ -53,20 +77,28 @@ fn monitor(args: args::Args) -> Result<Exit> {
             .all(|monitor| monitor.unsaved == Default::default());
         if is_requested && is_saved {
             for (name, monitor) in &mut monitors {
-                monitor.exchange(name);
+                monitor.exchange(name, &round.scope);
             }
             std::fs::remove_file(&request)
                 .context(Exit::IoErr, "cannot confirm the requested round")?;
         }
 
         let started = Instant::now();
-        while started.elapsed() < args.every && !(is_saved && request.exists()) {
+        while started.elapsed() < every && !(is_saved && request.exists()) {
             for (name, monitor) in &mut monitors {
-                monitor.exchange(name);
+                monitor.exchange(name, &round.scope);
             }
-            std::thread::sleep(EXCHANGE_INTERVAL.min(args.every));
+            let end = Instant::now() + EXCHANGE_INTERVAL.min(every);
+            while Instant::now() < end && monitors.values().any(GroupMonitor::is_busy) {
+                std::thread::sleep(TRANSFER_INTERVAL);
+                for (name, monitor) in monitors.iter_mut().filter(|(_, it)| it.is_busy()) {
+                    monitor.relay(name, Vec::new());
+                }
+            }
+            std::thread::sleep(end.saturating_duration_since(Instant::now()));
             if started.elapsed() > RECHECK_INTERVAL
-                && monitors.values().any(|monitor| monitor.is_unsettled)
+                && (changes != last_changes()
+                    || monitors.values().any(|monitor| monitor.is_unsettled))
             {
                 break;
             }

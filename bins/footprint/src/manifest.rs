@@ -4,7 +4,7 @@
 //! A page has the manifest's digest (8 bytes), its own index (2) and the number of pages (2), then a part of the JSON.
 
 use hotspare_footprint::files::{MISSING, add_roots, digest, fingerprint};
-use hotspare_protocol::footprint::{Accepted, Entries, Roots};
+use hotspare_protocol::footprint::{Accepted, Entries, Roots, Versions};
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +20,8 @@ pub struct Manifest {
     /// What the primary has accepted, for a candidate that has joined since.
     #[serde(default)]
     pub accepted: Accepted,
+    #[serde(default, skip_serializing_if = "Versions::is_empty")]
+    pub versions: Versions,
 }
 
 impl Manifest {
@@ -27,6 +29,7 @@ impl Manifest {
         Manifest {
             is_primary: true,
             accepted: Accepted::default(),
+            versions: Versions::new(),
             roots,
             files: entries
                 .iter()

@@ -45,6 +45,13 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
             .filter(|unit| unit::is_loaded(unit))
             .cloned()
             .collect(),
+        local_units: units
+            .iter()
+            .filter(|unit| {
+                hotspare_node::units::property(unit, "FragmentPath").starts_with("/etc/")
+            })
+            .cloned()
+            .collect(),
         active: units
             .iter()
             .filter(|unit| unit::is_active(unit))

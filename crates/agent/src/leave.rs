@@ -100,7 +100,13 @@ fn stop_daemons() -> Result {
     }
     run_if_present(
         "stop",
-        &["hotspare-quorum-disk@*.service", hotspare_footprint::UNIT],
+        &[
+            "hotspare-quorum-disk@*.service",
+            hotspare_footprint::UNIT,
+            "hotspare-*.path",
+            "cluster-take*.path",
+            "cluster-yield*.path",
+        ],
     )?;
     Ok(())
 }
@@ -113,6 +119,11 @@ fn forget(config: Option<&Config>) -> Result {
     for group in config.iter().flat_map(|config| &config.groups) {
         files.extend(hotspare_ipc::health::start_check_files(&group.name));
         files.extend(hotspare_footprint::state_files(group));
+        // A new cluster must not inherit the last lease term or its backoff.
+        files.extend(
+            files::list(paths::RUNTIME)
+                .filter(|it| it.file_stem().is_some_and(|it| *it == *group.name)),
+        );
     }
     files.extend(files::list(paths::STATE)); // Pause state and failover history.
     for file in files {

@@ -29,6 +29,9 @@ use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+/// Begins the text of every finding.
+pub const CANNOT_START: &str = "cannot start on this node: ";
+
 /// Runs the start check and saves its findings for `hotspare health`. It needs root.
 pub fn check(config: &Config, me: &Node, report: &mut Report) {
     let groups: Vec<&Group> = config

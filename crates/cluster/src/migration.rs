@@ -35,7 +35,7 @@ pub struct Migration {
     size: u64,
     overwrite: bool,
     /// The ids that `--align-ids` sets on each node.
-    new_ids: BTreeMap<String, Vec<(Account, u32)>>,
+    pub new_ids: BTreeMap<String, Vec<(Account, u32)>>,
 }
 
 /// Returns the source of an unfinished migration.
@@ -121,6 +121,9 @@ impl Migration {
             volume,
         };
 
+        if options.data.is_empty() {
+            migration.summary.clear(); // only the ids are wanted
+        }
         let mut problems = Vec::new();
         if !migration.is_committed {
             problems = migration.problems(cluster, options)?;
@@ -302,16 +305,15 @@ impl Migration {
             }
 
             let paths: BTreeSet<&String> = data.files.keys().chain(theirs.files.keys()).collect();
-            for path in paths
-                .into_iter()
-                .filter(|path| data.files.get(*path) != theirs.files.get(*path))
-            {
+            for path in paths.into_iter().filter(|path| {
+                data.files.get(*path) != theirs.files.get(*path) && !self.volume.group.syncs(path)
+            }) {
                 let difference = format!("{path} differs between {source} and {node}");
                 if options.ignore_differences {
                     summary += &format!("warning: {difference}.\n");
                 } else {
                     problems.push(format!(
-                        "{difference}; copy it, or use --ignore-differences"
+                        "{difference}; use --copy-from {source} with `setup` or `drift`, or use --ignore-differences"
                     ));
                 }
             }
@@ -389,7 +391,7 @@ impl Migration {
                         "{found} on {node}; add --align-ids to change it there, with its files"
                     ),
                     None => format!(
-                        "does not exist on {node}; create it there with that {label}, or with any and add --align-ids"
+                        "does not exist on {node}; run `{kind}add --system {name}` there, and add --align-ids"
                     ),
                 };
                 problems.push(format!(

@@ -197,6 +197,11 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
         block.retain(|node| !node.is("volume") || node.argument() != Some(name));
         let Some(kept) = only_candidate else { return };
         outcome = hotspare_node::edit::remove_node_lines(block, |node| node != kept);
+        for volume in block.iter_mut().filter(|line| line.is("volume")) {
+            volume.ensure_children().nodes_mut().retain(|line| {
+                line.property("node").is_none_or(|it| it == kept) && !line.is("asynchronous")
+            });
+        }
         for candidates in block.iter_mut().filter(|node| node.is("candidates")) {
             candidates
                 .entries_mut()
@@ -204,6 +209,17 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
         }
     });
     outcome.and(text)
+}
+
+/// Adds `sync-path` lines to a group that has none.
+pub fn add_sync_paths(text: &str, group: &str, paths: &[String]) -> Result<String> {
+    edit_group(text, group, |block| {
+        if !block.iter().any(|line| line.is("sync-path")) {
+            for path in paths {
+                append(block, &format!("    sync-path {}\n", quoted(path)));
+            }
+        }
+    })
 }
 
 /// Records that the data of `generation` was removed, so that the voters' in-sync set no longer restricts the group.

@@ -416,6 +416,7 @@ pub fn example(node: &str) -> &'static str {
         "failback" => "failback \"manual\"",
         "on-quorum-loss" => "on-quorum-loss \"suspend\"",
         "on-hang" => "on-hang \"failover\"",
+        "sync-path" => "sync-path \"/etc/nginx\"",
         "busy-timeout" => "busy-timeout \"5min\"",
         "footprint" => "footprint \"enforce\"",
         "health" => "health \"move\"",

@@ -80,6 +80,7 @@ pub const ALL: &[&str] = &[
     "ssh",
     "stage",
     "standby-unit",
+    "sync-path",
     "timeout",
     "type",
     "unit",

@@ -37,6 +37,7 @@ mod rules;
 mod schema;
 mod stack;
 mod suspension;
+pub mod sync_paths;
 mod syntax;
 mod volumes;
 mod voters;
@@ -213,6 +214,8 @@ pub struct Group {
     pub wants_suspension: Option<bool>,
     /// Whether the footprint monitor runs, and its serious findings degrade the group.
     pub enforces_footprint: bool,
+    /// The files and directories that the standbys copy from the primary.
+    pub sync_paths: Vec<String>,
     /// The host name that the group's services see on every node.
     pub hostname: Option<String>,
     /// The user's units that run on the primary, started in this order and stopped in reverse.

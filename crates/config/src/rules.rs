@@ -561,6 +561,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
                 problems,
             )
         }),
+        sync_paths: crate::sync_paths::read(group, problems),
         enforces_footprint: parse_choice(
             "footprint",
             group.footprint.as_ref(),

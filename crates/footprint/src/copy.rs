@@ -1,6 +1,9 @@
-//! Replaces a configuration file with that of another node.
+//! Replaces a file with that of another node.
 
+use super::tree::Pinned;
 use super::{create_private_directory, files, places};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_config::Group;
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Content, Entry};
@@ -9,17 +12,21 @@ use hotspare_volume_steps::ownership::ACLS;
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::resolve_id;
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Permissions};
-use std::io::{self, Error, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown, lchown, symlink};
+use std::io::{self, Error, ErrorKind, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
 /// The largest file that fits in a request.
-const SIZE_MAX: usize = 2 * hotspare_config::limits::FILE;
+pub const SIZE_MAX: usize = 2 * hotspare_config::limits::FILE;
+/// The number of backups of one file, so that frequent changes cannot fill the disk. The first is always kept.
+const BACKUPS_MAX: usize = 100;
 
-pub fn read(path: &Path, scope: &LocalScope) -> io::Result<Vec<u8>> {
-    if !places::is_compared(path) || !scope.is_direct(path) {
+/// Returns the content of a file in base64.
+pub fn read(group: &Group, name: &str, scope: &LocalScope) -> io::Result<String> {
+    let path = Path::new(name);
+    if !(places::is_compared(path) || group.syncs(name)) || !scope.is_direct(path) {
         return Err(Error::other("it is not a configuration file"));
     }
     let content = files::content(path)?;
@@ -29,93 +36,185 @@ pub fn read(path: &Path, scope: &LocalScope) -> io::Result<Vec<u8>> {
             SIZE_MAX >> 10
         )));
     }
-    Ok(content)
+    Ok(BASE64_STANDARD.encode(content))
 }
 
-/// Replaces `old` with `new`, and returns the path of the backup. A directory is removed only if it is empty.
-pub fn replace(
-    path: &Path,
-    old: Option<&Entry>,
-    new: Option<&Entry>,
-    content: &[u8],
-    scope: &LocalScope,
-) -> io::Result<Option<PathBuf>> {
-    let parts = path
-        .parent()
-        .zip(path.file_name())
-        .filter(|_| places::can_copy(path) && scope.contains(path));
-    let (parent, name) = parts.ok_or_else(|| Error::other("it is not a configuration file"))?;
+/// Sorts files after their directories, then links, and then removals from the inside out.
+pub fn order(path: &str, new: Option<&Entry>) -> usize {
+    new.map_or(usize::MAX - path.len(), |it| {
+        matches!(it.content, Content::Link(_)).into()
+    })
+}
 
-    // The service's user may own a parent directory. An open directory cannot be swapped for a link.
-    let directory = File::open(parent)?;
-    let handle = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
-    if handle.read_link()? != parent {
-        return Err(Error::other(
-            "its directory is a symbolic link on this node",
-        ));
+#[derive(Serialize, Deserialize)]
+pub struct Replacement {
+    pub path: String,
+    pub old: Option<Entry>,
+    pub new: Option<Entry>,
+    /// In base64.
+    pub content: String,
+}
+
+fn has_changed() -> Error {
+    Error::other("it has changed meanwhile; run the command again")
+}
+
+impl Replacement {
+    /// Runs a step of a command, and returns the path of the backup.
+    pub fn run(&self, group: &Group, scope: &LocalScope) -> io::Result<Option<PathBuf>> {
+        let path = Path::new(&self.path);
+        let is_synced = group.syncs(&self.path);
+        let is_parent = self.old.is_none()
+            && group
+                .sync_paths
+                .iter()
+                .any(|it| Path::new(it).starts_with(path));
+        if !(is_synced || is_parent || places::can_copy(path))
+            || !scope.is_direct(&path.with_file_name(""))
+            || !scope.contains(path)
+        {
+            return Err(Error::other(
+                "it is not a configuration file, or its directory is a symbolic link on this node",
+            ));
+        }
+
+        let is_dangling = |path: &Path| {
+            scope
+                .resolve(path, &mut Vec::new())
+                .is_some_and(|real| !real.exists())
+        };
+        if let Some(Content::Link(link)) = self.new.as_ref().map(|it| &it.content)
+            && !is_synced
+            && is_dangling(&path.with_file_name(link))
+            && !(self.old.is_some() && is_dangling(path))
+        {
+            return Err(Error::other(format!(
+                "it would become a link to {link}, which does not exist on this node"
+            )));
+        }
+        let backup = self.back_up()?;
+        self.apply().map(|()| backup)
     }
 
-    let target = handle.join(name);
-    let is_outdated = new.is_some_and(
-        |new| matches!(new.content, Content::File(digest) if digest != files::digest(content)),
-    );
-    if is_outdated || files::entry(&target)?.as_ref() != old {
-        return Err(Error::other(
-            "it has changed meanwhile; run the command again",
-        ));
+    /// Checks whether the file is still the old one.
+    pub fn is_due(&self) -> io::Result<bool> {
+        Ok(files::entry(Path::new(&self.path))? == self.old)
     }
 
-    let is_dangling = |path: &Path| {
-        scope
-            .resolve(path, &mut Vec::new())
-            .is_some_and(|real| !real.exists())
-    };
-    if let Some(Entry {
-        content: Content::Link(link),
-        ..
-    }) = new
-        && is_dangling(&parent.join(link))
-        && !(old.is_some() && is_dangling(path))
-    {
-        return Err(Error::other(format!(
-            "it would become a link to {link}, which does not exist on this node"
-        )));
+    /// Keeps the backup outside /etc, where a wildcard could include it in the configuration.
+    pub fn back_up(&self) -> io::Result<Option<PathBuf>> {
+        let Some(old) = self
+            .old
+            .as_ref()
+            .filter(|it| it.content != Content::Directory)
+        else {
+            return Ok(None);
+        };
+        let stem = format!("{FOOTPRINT_STATE}/backup{}.", self.path);
+        let backup = format!(
+            "{stem}{}",
+            jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")
+        );
+        let parent = &Path::new(&backup).with_file_name("");
+        create_private_directory(parent)?;
+        cmd!("cp", "-aT", "--", &self.path, &backup).run()?;
+        if Pinned::open(Path::new(&backup))?
+            .read()?
+            .is_none_or(|(it, _)| it.content != old.content)
+        {
+            return Err(has_changed());
+        }
+        if matches!(old.content, Content::File(_)) {
+            File::open(&backup)?.sync_all()?;
+        }
+        File::open(parent)?.sync_all()?;
+
+        let mut all =
+            Vec::from_iter(hotspare_os::files::list(parent).map(|it| it.display().to_string()));
+        all.retain(|it| it.starts_with(&stem) && it.len() == backup.len() && *it != backup);
+        all.sort();
+        if all.len() >= BACKUPS_MAX {
+            fs::remove_file(&all[1])?;
+        }
+        Ok(Some(backup.into()))
     }
 
-    let backup = old
-        .filter(|old| old.content != Content::Directory)
-        .map(|_| back_up(path))
-        .transpose()?;
-    match new {
-        None if backup.is_some() => fs::remove_file(&target)?,
-        None => fs::remove_dir(&target)?,
-        Some(new) if new.content == Content::Directory => create(&target, new, content)?,
-        Some(new) => {
-            let fresh = handle.join(format!(".hotspare-{}", std::process::id()));
-            let result = create(&fresh, new, content).and_then(|()| fs::rename(&fresh, &target));
-            result.inspect_err(|_| drop(fs::remove_file(&fresh)))?;
+    /// Replaces the file atomically. The service's user may own its directory, so nothing is trusted by its name.
+    pub fn apply(&self) -> io::Result<()> {
+        let path = Path::new(&self.path);
+        let directory = Pinned::open(&path.with_file_name("."))?;
+        let target = directory
+            .path()
+            .join(path.file_name().ok_or(ErrorKind::InvalidInput)?);
+        if files::entry(&target)? != self.old {
+            return Err(has_changed());
+        }
+
+        let is_directory = |it: &Entry| it.content == Content::Directory;
+        match &self.new {
+            None if !self.old.as_ref().is_some_and(is_directory) => fs::remove_file(&target)?,
+            // It stays if it has files that are not compared.
+            None => match fs::remove_dir(&target) {
+                Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}
+                result => result?,
+            },
+            Some(new) if is_directory(new) && self.old.is_some() => {
+                let pinned = Pinned::open(path)?;
+                if pinned.read()?.map(|it| it.0).filter(is_directory) != self.old {
+                    return Err(has_changed());
+                }
+                set_access(&pinned, new)?;
+            }
+            Some(new) => {
+                // With this ending, a file that a power failure leaves behind is ignored.
+                let name = format!(".hotspare-{:x}~", hotspare_daemon::clock::seed());
+                let fresh = directory.path().join(&name);
+                self.create(&fresh, &path.with_file_name(name), new)
+                    .and_then(|()| fs::rename(&fresh, &target))
+                    .inspect_err(|_| {
+                        drop(fs::remove_file(&fresh).or_else(|_| fs::remove_dir(&fresh)))
+                    })?;
+                hotspare_daemon::selinux::restore_labels(path);
+            }
+        }
+        File::open(directory.path())?.sync_all()
+    }
+
+    /// Creates `fresh`, whose path without links is `real`.
+    fn create(&self, fresh: &Path, real: &Path, entry: &Entry) -> io::Result<()> {
+        let content = BASE64_STANDARD
+            .decode(&self.content)
+            .map_err(Error::other)?;
+        match &entry.content {
+            Content::File(digest) if *digest == files::digest(&content) => {
+                let mut file = File::options()
+                    .write(true)
+                    .create_new(true)
+                    .mode(0o600)
+                    .open(fresh)?;
+                file.write_all(&content)?;
+                return set_access(&Pinned(file), entry);
+            }
+            Content::File(_) => return Err(has_changed()),
+            Content::Link(target) => symlink(target, fresh)?,
+            Content::Directory => rustix::fs::mkdir(fresh, rustix::fs::Mode::RWXU)?,
+            _ => return Err(Error::other("it is not a local configuration file")),
+        }
+        let pinned = Pinned::open(real)?;
+        let is_new = pinned
+            .read()?
+            .is_some_and(|(it, _)| it.content == entry.content)
+            && (entry.content != Content::Directory
+                || fs::read_dir(pinned.path())?.next().is_none());
+        if is_new {
+            set_access(&pinned, entry)
+        } else {
+            Err(has_changed())
         }
     }
-
-    // An existing directory keeps its label, and so do its entries.
-    if new.is_some() && old.is_none_or(|old| old.content != Content::Directory) {
-        hotspare_daemon::selinux::restore_labels(path);
-    }
-    directory.sync_all().map(|()| backup)
 }
 
-/// Keeps the backup outside /etc, where a wildcard could include it in the configuration.
-fn back_up(path: &Path) -> io::Result<PathBuf> {
-    let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
-    let backup = PathBuf::from(format!("{FOOTPRINT_STATE}/backup{}.{time}", path.display()));
-    let parent = backup.parent().expect("it is below the state directory");
-    create_private_directory(parent)?;
-    cmd!("cp", "-aT", "--", path, &backup).run()?;
-    rustix::fs::syncfs(File::open(parent)?)?;
-    Ok(backup)
-}
-
-fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
+fn set_access(file: &Pinned, entry: &Entry) -> io::Result<()> {
     let uid = resolve_id(&Account::User(entry.user.clone()));
     let gid = resolve_id(&Account::Group(entry.group.clone()));
     if uid.and(gid).is_none() {
@@ -124,39 +223,58 @@ fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
             entry.user, entry.group
         )));
     }
-
-    let file = match &entry.content {
-        Content::Store(_) => return Err(Error::other("NixOS manages it")),
-        Content::Present => return Err(Error::other("it is not configuration")),
-        Content::Mounted => return Err(Error::other("it is on a volume or a network file system")),
-        Content::Link(target) => {
-            return symlink(target, path).and_then(|()| lchown(path, uid, gid));
-        }
-        Content::Directory => {
-            create_private_directory(path)?;
-            File::options()
-                .read(true)
-                .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_DIRECTORY)
-                .open(path)?
-        }
-        Content::File(_) => {
-            let mut file = File::options()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(path)?;
-            file.write_all(content).map(|()| file)?
-        }
-    };
+    // This path leads to a link itself, and not to its target.
+    let path = &file.path();
+    chown(path, uid, gid)?;
+    if matches!(entry.content, Content::Link(_)) {
+        return Ok(());
+    }
 
     // The original has no ACL, but a new file inherits the default one of its directory.
     for name in ACLS {
-        match rustix::fs::fremovexattr(&file, name) {
+        match rustix::fs::removexattr(path, name) {
             Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
             Err(errno) => return Err(errno.into()),
         }
     }
-    fchown(&file, uid, gid)?;
-    file.set_permissions(Permissions::from_mode(entry.mode))?;
-    file.sync_all()
+    fs::set_permissions(path, Permissions::from_mode(entry.mode))?;
+    File::open(path)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::MetadataExt;
+
+    #[test]
+    fn nothing_is_written_through_a_link_or_over_another_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::create_dir(path("outside")).unwrap();
+        fs::write(path("model"), "new").unwrap();
+        symlink("outside", path("link")).unwrap();
+        let copy = |from: &str, to: &str| Replacement {
+            path: path(to).display().to_string(),
+            old: None,
+            new: files::entry(&path(from)).unwrap(),
+            content: BASE64_STANDARD.encode("new"),
+        };
+
+        assert!(copy("model", "link/file").apply().is_err());
+        assert!(copy("model", "link").apply().is_err());
+        assert_eq!(fs::read_dir(path("outside")).unwrap().count(), 0);
+
+        for name in ["model", "outside", "link"] {
+            let mut step = copy(name, &format!("{name}2"));
+            if hotspare_os::is_root() {
+                step.new.as_mut().unwrap().user = "daemon".into();
+            }
+            step.apply().unwrap();
+            assert_eq!(files::entry(Path::new(&step.path)).unwrap(), step.new);
+        }
+        assert_eq!(
+            path("outside").metadata().unwrap().uid(),
+            nix::unistd::geteuid().as_raw()
+        );
+    }
 }

@@ -92,20 +92,26 @@ pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
         _ => return Ok(None),
     };
 
-    let user = User::from_uid(metadata.uid().into())?
-        .map_or_else(|| metadata.uid().to_string(), |user| user.name);
-    let group = Group::from_gid(metadata.gid().into())?
-        .map_or_else(|| metadata.gid().to_string(), |group| group.name);
     let has_acl = ACLS
         .into_iter()
         .any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
-    Ok(Some(Entry {
+    describe(&metadata, content, has_acl).map(Some)
+}
+
+pub(crate) fn describe(
+    metadata: &fs::Metadata,
+    content: Content,
+    has_acl: bool,
+) -> io::Result<Entry> {
+    Ok(Entry {
         content,
-        user,
-        group,
+        user: User::from_uid(metadata.uid().into())?
+            .map_or_else(|| metadata.uid().to_string(), |user| user.name),
+        group: Group::from_gid(metadata.gid().into())?
+            .map_or_else(|| metadata.gid().to_string(), |group| group.name),
         mode: metadata.mode() & 0o7777,
         has_acl,
-    }))
+    })
 }
 
 /// Describes the files at `roots`, and the links and directories that lead to them.

@@ -26,6 +26,8 @@ pub struct Hints {
     pub declared: BTreeSet<PathBuf>,
     /// The directories that are named after the service, or that it owns and refers to.
     pub probable: BTreeSet<PathBuf>,
+    /// The names of the applications that the service runs, such as a web server's wiki.
+    pub applications: BTreeSet<String>,
 }
 
 impl Hints {
@@ -57,6 +59,17 @@ impl Hints {
                 .flat_map(|text| paths_in(&text)),
         );
         hints.follow(&mut references, scope)?;
+        let maps = hotspare_os::files::read_or_empty(format!(
+            "/proc/{}/maps",
+            unit.value::<u32>("MainPID")
+        ));
+        for path in references.iter().chain(&paths_in(&maps)) {
+            let names = ["/usr/lib", "/usr/share", "/var/lib"]
+                .map(|it| path.strip_prefix(it).ok()?.iter().next()?.to_str());
+            hints
+                .applications
+                .extend(names.into_iter().flatten().map(String::from));
+        }
 
         let user = User::from_name(unit.get("User")).ok().flatten();
         let mut uids = hotspare_node::slice::unit_uids(unit.get("Id"));

@@ -4,23 +4,28 @@
 
 pub mod accesses;
 mod activity;
-mod copy;
+mod choice;
+pub mod copy;
 pub mod files;
 mod hints;
 pub mod learned;
 pub mod monitor;
 pub mod places;
 mod preview;
+pub mod tree;
+pub mod versions;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
+use hotspare_ipc::health::start_findings;
 use hotspare_node::edit::parse;
 use hotspare_node::{node, units};
 use hotspare_os::files::{if_exists, read_json, write_json};
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::{Accepted, FootprintAction};
+use hotspare_os::systemctl;
+use hotspare_protocol::footprint::{Accepted, Agreed, FootprintAction};
 use hotspare_volume_steps::scope::LocalScope;
 use learned::Learned;
 use serde::Serialize;
@@ -31,6 +36,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 pub const UNIT: &str = "hotspare-footprint.service";
+pub const START_CHECK: &str = "hotspare-doctor.service";
+/// The lease client reads and reports the result of a start check within this time.
+const REPORT_TIME: std::time::Duration = std::time::Duration::from_secs(3);
 /// The consequence of having no observations.
 pub const UNITS_ONLY: &str = "so files are found through the units only";
 
@@ -80,7 +88,7 @@ fn run(
 
         FootprintAction::Scan { roots } => json!(files::scan(&roots, scope)?),
         FootprintAction::Read { path } => {
-            json!(BASE64_STANDARD.encode(copy::read(Path::new(&path), scope).reading(&path)?))
+            json!(copy::read(group, &path, scope).reading(&path)?)
         }
         FootprintAction::Write {
             path,
@@ -88,15 +96,42 @@ fn run(
             new,
             content,
         } => {
-            let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?;
-            let result = copy::replace(
-                Path::new(&path),
-                old.as_deref(),
-                new.as_deref(),
-                &content,
-                scope,
-            );
-            json!(result.cannot(Exit::IoErr, "replace", &path)?)
+            let [old, new] = [old, new].map(|entry| entry.map(|it| *it));
+            let step = copy::Replacement {
+                path,
+                old,
+                new,
+                content,
+            };
+            let backup = step
+                .run(group, scope)
+                .cannot(Exit::IoErr, "replace", &step.path)?;
+            if step.path.contains("/systemd/") && group.syncs(&step.path) {
+                systemctl::daemon_reload()?;
+            }
+            json!(backup)
+        }
+        FootprintAction::List => {
+            let (mut tree, _) =
+                tree::read(&group.sync_paths, &tree::list(&group.sync_paths, scope)?)?;
+            tree.versions = versions::of_group(group, scope);
+            json!(tree)
+        }
+        FootprintAction::Obstacles { tree } => json!(tree::obstacles(&tree, scope)),
+        FootprintAction::Pair { key, agreed } => json!(pair(group, key, agreed)?),
+        FootprintAction::CheckStart => {
+            let before = start_findings(&group.name);
+            systemctl::run("restart", START_CHECK)?;
+            if !before.is_empty() || !start_findings(&group.name).is_empty() {
+                std::thread::sleep(REPORT_TIME);
+            }
+            json!(Vec::from_iter(
+                start_findings(&group.name).iter().map(|it| format!(
+                    "{}; {}",
+                    it.describe(),
+                    it.next
+                ))
+            ))
         }
 
         FootprintAction::Accept { accepted } => {
@@ -115,6 +150,25 @@ fn run(
             save(group, "rehearsal", &failure).map(|()| Value::Null)?
         }
     })
+}
+
+fn pair(group: &Group, key: Option<String>, agreed: Agreed) -> io::Result<String> {
+    // This also replaces damaged files.
+    let mut all: Agreed = load(group, "agreed").unwrap_or_default();
+    for (peer, files) in agreed {
+        all.entry(peer).or_default().extend(files);
+    }
+    save(group, "agreed", &all)?;
+
+    let key = key
+        .or(load(group, "key").unwrap_or_default())
+        .unwrap_or_else(|| BASE64_STANDARD.encode(random::<32>()));
+    save(group, "key", &key).map(|()| key)
+}
+
+pub fn random<const N: usize>() -> [u8; N] {
+    let bytes = ring::rand::generate(&ring::rand::SystemRandom::new());
+    bytes.expect("the kernel provides random numbers").expose()
 }
 
 /// Checks whether `node` can receive a switchover, which an asynchronous replica cannot.
@@ -164,8 +218,16 @@ pub fn is_replicated(group: &Group, directory: &str) -> bool {
         .any(|mount| Path::new(directory).starts_with(&mount.mount_point))
 }
 
-pub fn state_files(group: &Group) -> [PathBuf; 3] {
-    ["learned", "accepted", "rehearsal"].map(|kind| state_file(group, kind))
+pub fn state_files(group: &Group) -> [PathBuf; 6] {
+    [
+        "learned",
+        "accepted",
+        "rehearsal",
+        "key",
+        "agreed",
+        "change",
+    ]
+    .map(|kind| state_file(group, kind))
 }
 
 pub fn state_file(group: &Group, kind: &str) -> PathBuf {

@@ -3,7 +3,7 @@
 use super::files::{Survey, add_roots};
 use super::hints::{self, Hints};
 use super::learned::{search_data, written_directories};
-use super::{activity, places};
+use super::{activity, choice, places};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
 use hotspare_node::{slice, units};
@@ -13,8 +13,10 @@ use hotspare_protocol::footprint::Preview;
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::declared_files;
+use nix::unistd::User;
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -46,11 +48,13 @@ pub fn gather(
         .map(|mount| mount.mount_point.as_str())
         .collect();
     let survey = Survey::take(scope);
+    let mut applications = BTreeSet::new();
 
     for unit in &members {
         let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
         let hints = Hints::gather(&loaded.get(unit), known, scope, &survey)?;
         add_roots(&mut preview.roots, hints.roots);
+        applications.extend(hints.applications);
 
         let stored = hints
             .declared
@@ -88,8 +92,15 @@ pub fn gather(
         .iter()
         .map(|unit| loaded.get(unit).get("Id").to_owned())
         .collect();
+    preview.sync_paths = choice::sync_paths(&preview.roots, &applications, &members, scope)?;
+    let written = || preview.data.keys().chain(preview.writable.keys());
+    preview
+        .sync_paths
+        .retain(|path| !written().any(|it| Path::new(it).starts_with(path)));
     if !mounts.is_empty() {
-        preview.warnings.extend(other_users(&mounts, &members)?);
+        preview
+            .warnings
+            .extend(other_users(group, &mounts, &members)?);
     }
     Ok(preview)
 }
@@ -109,14 +120,14 @@ fn wildcard_warning(unit: &str) -> io::Result<Option<String>> {
 }
 
 /// Describes the units, cron jobs and local clients outside the group that use the directories `mounts`.
-fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<String>> {
+fn other_users(group: &Group, mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<String>> {
     let mut services =
         units::loaded_services().ok_or_else(|| io::Error::other("cannot list the services"))?;
     services.retain(|unit| !members.contains(unit) && !is_own_unit(unit));
     let loaded = LoadedUnits::query(&services);
 
     let mut warnings = BTreeSet::new();
-    let mut warn = |user: &str, paths: Vec<PathBuf>, fix| {
+    let mut warn = |user: &str, paths: Vec<PathBuf>, fix: &str| {
         for mount in mounts {
             if paths.iter().any(|path| path.starts_with(mount)) {
                 warnings.insert(format!(
@@ -142,13 +153,20 @@ fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<Strin
             "Add it, or the unit that triggers it, with --unit",
         );
     }
+    let target = group.unit_name("cluster-primary", "target");
+    let fix = format!(
+        "On every node, begin its commands with `systemctl -q is-active {target} || exit 0;`"
+    );
     for file in cron_files() {
-        let paths = hints::paths_in(&process::text(&std::fs::read(&file).unwrap_or_default()));
-        warn(
-            &file.to_string_lossy(),
-            paths,
-            "Make the job a timer of the group",
+        let text = process::text(&std::fs::read(&file).unwrap_or_default());
+        let mut paths = hints::paths_in(&text);
+        paths.extend(
+            mounts
+                .iter()
+                .map(PathBuf::from)
+                .filter(|it| is_job_of(it, &file, &text)),
         );
+        warn(&file.to_string_lossy(), paths, &fix);
     }
 
     for mount in mounts {
@@ -165,6 +183,23 @@ fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<Strin
         }
     }
     Ok(warnings)
+}
+
+/// Checks whether a cron file is named after `directory`, or has a job of that directory's owner.
+fn is_job_of(directory: &Path, file: &Path, text: &str) -> bool {
+    let uid = directory.metadata().map_or(0, |it| it.uid());
+    let owner = User::from_uid(uid.into())
+        .ok()
+        .flatten()
+        .filter(|_| uid != 0);
+    let jobs = text.lines().filter(|line| !line.starts_with('#'));
+    let mut users = jobs.filter_map(|line| {
+        line.split_whitespace()
+            .nth(if line.starts_with('@') { 1 } else { 5 })
+    });
+    file.file_name() == directory.file_name()
+        || owner
+            .is_some_and(|owner| file.ends_with(&owner.name) || users.any(|it| it == owner.name))
 }
 
 fn cron_files() -> impl Iterator<Item = PathBuf> {

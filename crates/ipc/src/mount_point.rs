@@ -3,6 +3,7 @@
 //! The directory and everything below it get the immutable attribute (`chattr +i`). Unlike permissions it also stops
 //! root, and it applies from the moment of an unmount and across reboots. It does not affect a file system mounted on top.
 
+use hotspare_os::files;
 use hotspare_os::paths::PROTECTED_MOUNTS;
 use hotspare_os::prelude::*;
 use rustix::fs::{
@@ -77,19 +78,46 @@ pub fn release_except(keep: &[&Path]) -> Result {
 
 /// Lifts the protection until [`resume`], for package scripts that modify their data directory on every node.
 pub fn suspend() -> Result<Exit> {
+    let mut empty = Vec::new();
     for path in recorded() {
-        let flagged = std::fs::create_dir_all(hotspare_os::paths::GATES)
-            .and_then(|()| std::fs::write(suspended_flag(), ""));
-        flagged.writing(suspended_flag())?;
+        let is_unmounted = open_directory(&path)
+            .and_then(|it| is_mount_root(&it))
+            .is_ok_and(|it| !it);
+        empty.extend((is_unmounted && files::list(&path).len() == 0).then(|| path.clone()));
+        std::fs::create_dir_all(hotspare_os::paths::GATES).writing(suspended_flag())?;
+        files::write_json(suspended_flag(), &empty, 0o644)?;
         unprotect(&path)?;
     }
     Ok(Exit::Done)
 }
 
 pub fn resume() -> Exit {
+    let empty: Vec<PathBuf> = files::read_json(suspended_flag()).unwrap_or_default();
+    for path in recorded().filter(|it| empty.contains(it)) {
+        if let Err(error) = move_new_files(&path) {
+            eprintln!("cannot empty the mount point {}: {error}", path.display());
+        }
+    }
     let _ = std::fs::remove_file(suspended_flag());
     recorded().for_each(|path| protect(&path));
     Exit::Done
+}
+
+/// Moves away what a package has created in a mount point, such as a new database, which its next upgrade would take
+/// for the real one. Only the latest set of such files is kept.
+fn move_new_files(path: &Path) -> io::Result<()> {
+    if is_mount_root(&open_directory(path)?)? || files::list(path).len() == 0 {
+        return Ok(());
+    }
+    let kept = path.with_added_extension("hotspare-package");
+    files::if_exists(std::fs::remove_dir_all(&kept))?;
+    rustix::fs::mkdir(&kept, Mode::RWXU)?;
+    eprintln!(
+        "hotspare: {} is not mounted here, so its new files are moved to {}",
+        path.display(),
+        kept.display()
+    );
+    files::names(path).try_for_each(|name| std::fs::rename(path.join(&name), kept.join(name)))
 }
 
 /// Returns whether a package operation has lifted the protection.

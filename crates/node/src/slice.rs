@@ -2,6 +2,7 @@
 
 use hotspare_config::is_own_unit;
 use hotspare_daemon::cgroup;
+use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -58,6 +59,7 @@ fn collect(cgroup: &Path, found: &mut Vec<Descriptor>) {
     for pid in fs::read_to_string(cgroup.join("cgroup.procs"))
         .unwrap_or_default()
         .lines()
+        .filter(|pid| !is_in_container(pid))
     {
         found.extend(
             list(Path::new(&format!("/proc/{pid}/fd"))).filter_map(|link| {
@@ -75,9 +77,19 @@ fn collect(cgroup: &Path, found: &mut Vec<Descriptor>) {
     }
 }
 
-/// Returns the group of whose services the process is a part.
+/// Returns the group of whose services the process is a part, unless it runs in a container.
 pub fn group_of(pid: i32) -> Option<String> {
-    parse_group(&fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?).map(str::to_owned)
+    parse_group(&fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?)
+        .filter(|_| !is_in_container(pid))
+        .map(str::to_owned)
+}
+
+/// Checks whether a process has an overlay of its own as its root, so that its paths mean nothing on the host.
+fn is_in_container(pid: impl std::fmt::Display) -> bool {
+    let root = format!("/proc/{pid}/root");
+    let device = |path: &str| fs::metadata(path).map(|it| it.dev()).ok();
+    device(&root) != device("/")
+        && statfs(root.as_str()).is_ok_and(|it| it.filesystem_type() == OVERLAYFS_SUPER_MAGIC)
 }
 
 fn parse_group(cgroups: &str) -> Option<&str> {

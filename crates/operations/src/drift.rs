@@ -1,8 +1,10 @@
 //! `hotspare drift`: show, copy or accept the differences between the candidates' files.
 
+use crate::file_copy::{FileCopy, check_start};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::refuse;
-use hotspare_cluster::{ensure_no_problems, preflight_error};
+use hotspare_config::sync_paths::belongs_to_machine;
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::{print, shell_quote};
@@ -12,7 +14,7 @@ use hotspare_footprint::{UNIT, independent_mounts, is_replicated, monitor, place
 use hotspare_node::{node, units};
 use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{
-    Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots,
+    Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots, Tree,
 };
 use hotspare_remote::{Node, login};
 use hotspare_ui::args::Drift;
@@ -93,7 +95,10 @@ pub fn run(mut args: Drift) -> Result<Exit> {
 
     // Status should show the result at once.
     if (args.accept || args.copy_from.is_some()) && !args.confirmation.dry_run {
-        for group in groups.iter().filter(|group| group.enforces_footprint) {
+        for group in groups
+            .iter()
+            .filter(|group| group.enforces_footprint || !group.sync_paths.is_empty())
+        {
             group.candidates.iter().try_for_each(|node| {
                 Node::ssh(node).footprint::<()>(&group.name, FootprintAction::Refresh, None)
             })?;
@@ -131,6 +136,8 @@ struct Comparison<'a> {
     group: &'a Group,
     args: &'a Drift,
     entries: BTreeMap<&'a str, Entries>,
+    /// The paths that were compared with everything in them.
+    whole: Vec<String>,
     /// The paths that differ, each with its fingerprints.
     differences: BTreeMap<String, BTreeSet<u64>>,
     /// The unreplicated directories, each with an example of its data.
@@ -183,7 +190,9 @@ impl<'a> Comparison<'a> {
         }
         data.retain(|directory, _| is_chosen(directory));
 
-        let entries = scan_nodes(group, None, roots)?;
+        let whole = Vec::from_iter(roots.iter().filter(|it| *it.1 > 0).map(|it| it.0.clone()));
+        let mut entries = scan_nodes(group, None, roots)?;
+        add_synced_files(group, &mut entries, is_chosen, &mut limitations)?;
         let mut differences = BTreeMap::new();
         for path in entries.values().flat_map(Entries::keys) {
             let fingerprints: BTreeSet<u64> = entries
@@ -201,6 +210,7 @@ impl<'a> Comparison<'a> {
             group,
             args,
             entries,
+            whole,
             differences,
             data,
             failed_rehearsals,
@@ -274,7 +284,7 @@ impl<'a> Comparison<'a> {
             say!("{name}: no unexpected differences in {count} files and directories");
         } else {
             say!(
-                "Name a path to see its content, and add --copy-from NODE or --accept to resolve the difference."
+                "Name a path to see its content. Add --copy-from NODE or --accept to resolve the differences."
             );
         }
 
@@ -406,137 +416,146 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Returns the paths to copy from `source` in order, or fails if any cannot be copied.
+    /// Returns the paths to copy from `source`. It fails if a named one cannot be copied.
     fn paths_to_copy(&self, source: &str) -> Result<Vec<&String>> {
-        if let Some(directory) = self.data.keys().next() {
+        let named = &self.args.paths;
+        if let Some(directory) = self.data.keys().next().filter(|_| !named.is_empty()) {
             refuse!(
                 "{directory} holds data, and only configuration is copied; run `hotspare drift` to see how to replicate it"
             );
         }
 
-        let wanted = &self.entries[source];
-        let (mut paths, skipped): (Vec<&String>, Vec<&String>) =
-            self.differences.keys().partition(|path| {
-                let mut entries = self
-                    .entries
-                    .values()
-                    .filter_map(|entries| entries.get(*path));
-                places::can_copy(Path::new(path))
-                    && !entries.any(|it| {
-                        it.has_acl || matches!(it.content, Content::Store(_) | Content::Mounted)
-                    })
+        let position = |path: &str| named.iter().position(|it| it == Path::new(path));
+        let mut paths = Vec::new();
+        let mut problems = Vec::new();
+        for name in self.differences.keys() {
+            let path = Path::new(name);
+            let new = self.entries[source].get(name);
+            let found = || self.entries.values().filter_map(|it| it.get(name));
+            let is_synced = self.group.syncs(name);
+            let is_parent = self
+                .group
+                .sync_paths
+                .iter()
+                .any(|it| Path::new(it).starts_with(path));
+            let is_included = places::is_below(path, &self.whole) || is_synced && named.is_empty();
+            let is_directory = new.is_some_and(|it| it.content == Content::Directory);
+            let is_foreign = found().any(|it| {
+                it.has_acl
+                    || matches!(
+                        it.content,
+                        Content::Store(_) | Content::Mounted | Content::Present
+                    )
             });
-        if !skipped.is_empty() {
-            let describe = |path| {
-                format!(
-                    "{path} has an ACL, is on a mount or is managed by another tool; change it manually, or accept it"
-                )
-            };
-            return Err(preflight_error(
-                &skipped.iter().map(describe).collect::<Vec<_>>(),
-            ));
-        }
 
-        // The former target of a link may have other users.
-        paths.retain(|path| {
-            wanted.contains_key(*path)
-                || self
-                    .args
-                    .paths
-                    .iter()
-                    .any(|it| Path::new(path).starts_with(it))
-        });
-        let position = |path: &str| self.args.paths.iter().position(|it| it == Path::new(path));
-        let problem = |path: &&String| match wanted
-            .get(*path)
-            .filter(|it| it.content == Content::Directory)
-        {
-            Some(new) => (self
-                .entries
-                .values()
-                .any(|it| it.get(*path).is_some_and(|old| old != new)))
-            .then(|| {
-                format!(
-                    "the directory {path} differs; change its owner and mode manually, or accept it"
-                )
-            }),
-            None => position(path)
-                .is_none()
-                .then(|| format!("{path} differs too; name it to copy it, or accept it")),
-        };
-        let problems: Vec<String> = paths.iter().filter_map(problem).collect();
+            if is_foreign || !(is_synced || is_parent || places::can_copy(path)) {
+                problems.push(format!("{name} has an ACL, is on a mount or is managed by another tool; change it manually, or accept it"));
+            } else if new.is_none() && !is_included {
+                continue; // The former target of a link may have other users.
+            } else if is_directory && !is_included && found().any(|it| Some(it) != new) {
+                problems.push(format!(
+                    "the directory {name} differs; change its owner and mode manually, or accept it"
+                ));
+            } else if position(name).is_none()
+                && (belongs_to_machine(name) || !(is_included || is_directory || named.is_empty()))
+            {
+                problems.push(format!(
+                    "{name} differs too; name it to copy it, or accept it"
+                ));
+            } else {
+                paths.push(name);
+            }
+        }
+        if named.is_empty() {
+            problems
+                .drain(..)
+                .for_each(|it| say_error!("hotspare: warning: {it}"));
+        }
         ensure_no_problems(&problems)?;
 
-        // Files follow their directories, and links follow in the given order. Removals come last, from the inside out.
-        paths.sort_by_key(|path| match wanted.get(*path) {
-            Some(Entry {
-                content: Content::Link(_),
-                ..
-            }) => 1 + position(path).unwrap_or_default(),
-            Some(_) => 0,
-            None => usize::MAX - path.len(),
-        });
+        // Links follow in the given order.
+        let is_link = |path: &String| {
+            matches!(
+                self.entries[source].get(path),
+                Some(Entry {
+                    content: Content::Link(_),
+                    ..
+                })
+            )
+        };
+        paths.sort_by_key(|path| position(path).filter(|_| is_link(path)));
         Ok(paths)
     }
 
     /// Makes the other candidates match `source`.
     fn copy_from(&self, source: &str) -> Result {
-        let mut plan = String::new();
-        let mut steps = Vec::new();
-        for path in self.paths_to_copy(source)? {
-            let content = self.content(source, path)?;
-            let new = self.entries[source].get(path);
-            for (node, old) in self
-                .entries
-                .iter()
-                .map(|(node, it)| (*node, it.get(path)))
-                .filter(|(_, old)| *old != new)
-            {
-                let verb = match [old, new]
-                    .map(|entry| entry.map(|it| it.content == Content::Directory))
-                {
-                    [None, _] => "created",
-                    [_, None] => "removed",
-                    [old, new] if old == new => "replaced",
-                    _ => refuse!(
-                        "{path} is a directory on only one of {source} and {node}; move it away on {node}"
-                    ),
-                };
-                plan += &format!("{node}: {path} will be {verb}.\n");
-                let [old, new] = [old, new].map(|entry| entry.cloned().map(Box::new));
-                steps.push((
-                    node,
-                    FootprintAction::Write {
-                        path: path.clone(),
-                        old,
-                        new,
-                        content: content.clone(),
-                    },
-                ));
-            }
+        let paths = self.paths_to_copy(source)?;
+        let mut copy = FileCopy::new(self.group, source);
+        for (node, found) in &self.entries {
+            copy.add(node, found, &self.entries[source], paths.clone())?;
         }
+        ensure_no_problems(&copy.problems)?;
 
-        if steps.is_empty() {
+        if copy.summary.is_empty() {
             say!("{}: there is nothing to copy", self.group.name);
-        } else if self.args.confirmation.approve(&plan)? {
-            for (node, step) in steps {
-                let backup: Option<String> = Node::ssh(node)
-                    .footprint(&self.group.name, step, None)
-                    .map_err(Failure::from)
-                    .help(
-                        "The copy is incomplete. Correct the cause and repeat it, with each \
-                         link after its target.",
-                    )?;
-                if let Some(backup) = backup {
-                    say!("{node}: the previous file is kept as {backup}");
-                }
+            if !self.args.confirmation.dry_run {
+                copy.run()?;
             }
+        } else if self.args.confirmation.approve(&copy.summary)? {
+            copy.run()?;
+            check_start(self.group, &self.group.candidates);
             say!(
                 "No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload"
             );
         }
         Ok(())
     }
+}
+
+/// Adds the chosen `sync-path` files of each node, and notes what keeps them from following.
+fn add_synced_files(
+    group: &Group,
+    entries: &mut BTreeMap<&str, Entries>,
+    is_chosen: impl Fn(&str) -> bool,
+    notes: &mut Vec<String>,
+) -> Result {
+    let name = &group.name;
+    let mut trees: BTreeMap<&str, Tree> = BTreeMap::new();
+    for node in group
+        .candidates
+        .iter()
+        .filter(|_| !group.sync_paths.is_empty())
+    {
+        trees.insert(
+            node,
+            Node::ssh(node).footprint(name, FootprintAction::List, None)?,
+        );
+    }
+    for (node, tree) in &trees {
+        let own = entries.get_mut(*node).expect("every candidate is scanned");
+        own.extend(
+            tree.entries
+                .clone()
+                .into_iter()
+                .filter(|it| is_chosen(&it.0)),
+        );
+        for (other, theirs) in trees.iter().filter(|it| it.0 != node) {
+            own.extend(tree.missing_parents(theirs));
+            let found: Vec<String> = Node::ssh(node).footprint(
+                name,
+                FootprintAction::Obstacles {
+                    tree: theirs.clone(),
+                },
+                None,
+            )?;
+            notes.extend(
+                found
+                    .iter()
+                    .map(|it| format!("{name} on {node}, compared with {other}: {it}")),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Chooses a volume name for `directory` that is not `taken`, and adds it there.

@@ -3,6 +3,7 @@
 pub mod drift;
 #[cfg(test)]
 mod escaping_tests;
+mod file_copy;
 pub mod force;
 #[cfg(test)]
 mod interruption_tests;

@@ -2,6 +2,7 @@
 
 mod checks;
 mod dissolve;
+mod rebuild;
 
 pub use dissolve::dissolve;
 
@@ -20,6 +21,7 @@ use hotspare_os::prelude::*;
 use hotspare_protocol::interface_for;
 use hotspare_protocol::recipient::wrong_machine;
 use hotspare_remote::{Facts, Node, NodeRequest, call, identify, witness_facts};
+use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::{confirm, explain_undo};
 use kdl::{KdlDocument, KdlNode};
 use std::collections::BTreeMap;
@@ -339,7 +341,7 @@ fn delete_node(document: &mut KdlDocument, name: &str) -> Result {
 }
 
 /// Replaces a node with a new machine of the same name.
-pub fn replace(destination: &str, yes: bool) -> Result<Exit> {
+pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<Exit> {
     let config = load()?;
     let unknown = |name: &str| {
         failure!(
@@ -410,10 +412,23 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit> {
     }
     let way_back =
         "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.";
-    let rollout = distribute(name, &document, way_back, yes)?;
+    let text = &document.to_string();
+    let rebuild = copy_from
+        .map(|source| rebuild::Rebuild::plan(text, name, source))
+        .transpose()?;
+    if let Some(rebuild) = &rebuild {
+        Confirmation {
+            dry_run: false,
+            yes,
+        }
+        .approve(&rebuild.summary)?;
+        rebuild.prepare()?;
+    }
+    let rollout = distribute(name, &document, way_back, yes || rebuild.is_some())?;
     for line in config
         .groups
         .iter()
+        .filter(|_| rebuild.is_none())
         .flat_map(|group| explain_rebuild(group, name))
     {
         say!("{line}");
@@ -424,8 +439,9 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit> {
     }
     start_node(name)?;
     if readmission::lacks_vote(&config, name) {
-        readmission::restore_vote(&document.to_string(), name)?;
+        readmission::restore_vote(text, name)?;
     }
+    rebuild.iter().try_for_each(|it| it.finish(text))?;
     rollout.set_unfinished(false);
     Ok(Exit::Done)
 }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod cluster_name;
+mod copy;
 pub(crate) mod data;
 mod database;
 mod findings;
@@ -52,6 +53,7 @@ pub fn run(args: Setup) -> Result<Exit> {
 
     let cluster = SshCluster::default();
     let mut all = gather_facts(options)?;
+    copy::add_local_units(options, &mut all)?;
     if pair::needs_choice(options, &all) {
         plan(options, &all)?; // No choice would solve these problems.
         pair::choose(options, &mut all, yes)?;
@@ -76,7 +78,7 @@ pub fn run(args: Setup) -> Result<Exit> {
 /// Creates the cluster, or resumes an interrupted run.
 fn create(
     cluster: &dyn Cluster,
-    options: &SetupOptions,
+    options: &mut SetupOptions,
     mut plan: Layout,
     all: FactsByNode,
     confirmation: Confirmation,
@@ -107,7 +109,14 @@ fn create(
         })
     });
     let draft = options.with_volume(draft)?;
-    let config = check(&draft, &all)?;
+    if parse(&draft).is_ok() {
+        copy::plan(options, &all, &draft)?;
+    }
+    let SetupOptions {
+        args, preparation, ..
+    } = &*options;
+    let draft = preparation.with_paths(draft)?;
+    let config = check(&draft, &all, preparation)?;
     options.check_budget(&config)?;
     if existing.is_some() {
         options.check_members(&config)?;
@@ -119,15 +128,17 @@ fn create(
     ensure_no_problems(&ports.problems())?;
     let migration = (!args.data.data.is_empty())
         .then(|| plan_migration(cluster, &args.data, &draft, &plan.candidates[0], &all))
-        .transpose()?;
+        .transpose();
+    let migration = preparation.check_with(migration)?;
 
     let groups = options.groups_in(&config).filter(|group| !group.is_lock());
     let findings: Vec<_> = groups
-        .map(|group| Findings::gather(&draft, group, &all, migration.as_ref()))
+        .map(|group| Findings::gather(&draft, group, &all, migration.as_ref(), preparation))
         .collect();
     let summary = render_plan(options, &plan, &all, existing.is_some())
         + &pair::summary(&args.pair, disk.as_ref())
         + &ports.plan()
+        + &preparation.summary()
         + migration
             .as_ref()
             .map_or("", |migration| &migration.summary)
@@ -136,6 +147,7 @@ fn create(
         return Ok(Exit::Done);
     }
 
+    preparation.run()?;
     // Repeating the command on a running cluster must not hide what has happened since.
     if !all[&plan.candidates[0]].runs {
         findings.iter().try_for_each(Findings::accept)?;
@@ -162,7 +174,7 @@ fn create(
             &|name| keys[name].clone(),
         ),
     };
-    let text = options.with_volume(text)?;
+    let text = preparation.with_paths(options.with_volume(text)?)?;
 
     let closed = args
         .nodes
@@ -188,8 +200,9 @@ fn create(
     Ok(Exit::Done)
 }
 
-/// Names the optional steps that show whether a standby can run the service.
+/// Checks whether the standbys can start the service, and names the optional steps that show more.
 fn offer_checks(group: &Group) {
+    crate::file_copy::check_start(group, &group.candidates[1..]);
     if !group.enforces_footprint && !group.units.is_empty() {
         say!("To monitor the service's files, add `footprint \"enforce\"` to the group.");
     }
@@ -247,14 +260,22 @@ fn has_same_nodes(text: &str, nodes: &[String]) -> bool {
 }
 
 /// Validates the configuration on every node.
-fn check(text: &str, all: &FactsByNode) -> Result<Config> {
+fn check(text: &str, all: &FactsByNode, preparation: &copy::Preparation) -> Result<Config> {
     let config = Config::parse(PATH, text)
         .map_err(|problems| failure!(Config, "no changes were made: {}", problems.render(false)))?;
     let mut problems = Vec::new();
+    let most_local = all
+        .values()
+        .map(|it| it.local_units.len())
+        .max()
+        .unwrap_or(0);
     for name in all.keys() {
         problems.extend(
             problems_on(name, text)
                 .iter()
+                .filter(|line| {
+                    all[name].local_units.len() == most_local || !preparation.may_solve(line)
+                })
                 .map(|line| format!("{name}: {line}")),
         );
     }

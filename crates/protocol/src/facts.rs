@@ -42,6 +42,9 @@ pub struct Facts {
     #[serde(default)]
     pub knows_no_primary: bool,
     pub installed: Vec<String>,
+    /// The installed units whose files are in /etc.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub local_units: Vec<String>,
     pub active: Vec<String>,
     /// The active units with their triggers and dependents.
     #[serde(default)]

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub type Roots = BTreeMap<String, u8>;
 /// The files that exist on a node, by path.
 pub type Entries = BTreeMap<String, Entry>;
+/// The version of each package by its name, and the digest of each other program by its path.
+pub type Versions = BTreeMap<String, String>;
+/// For each peer, the fingerprints that the files had when they were last equal on both nodes.
+pub type Agreed = BTreeMap<String, BTreeMap<String, u64>>;
 
 /// One step for one group on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +20,8 @@ pub enum FootprintAction {
     Describe,
     /// Waits until the monitor, if it runs, has saved what it has seen so far.
     Refresh,
+    /// Repeats the start check, and returns its findings as text.
+    CheckStart,
     /// Returns the [`Entries`]. Read-only.
     Scan {
         roots: Roots,
@@ -34,6 +40,17 @@ pub enum FootprintAction {
     Accept {
         accepted: Accepted,
     },
+    /// Returns the [`Tree`]. Read-only.
+    List,
+    /// Returns why this node cannot take the files of another. Read-only.
+    Obstacles {
+        tree: Tree,
+    },
+    /// Stores the key and the files that these nodes share. Returns the key, which is generated if there is none.
+    Pair {
+        key: Option<String>,
+        agreed: Agreed,
+    },
     /// Returns the [`Activity`] of the running group. Read-only.
     Observe,
     /// Returns the [`Preview`] of a planned group. Read-only.
@@ -42,6 +59,25 @@ pub enum FootprintAction {
     Rehearsed {
         failure: Option<String>,
     },
+}
+
+/// The files below a group's `sync-path` lines on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tree {
+    pub roots: Vec<String>,
+    pub entries: Entries,
+    /// The directories above the roots.
+    pub parents: Entries,
+    pub versions: Versions,
+}
+
+impl Tree {
+    /// Returns the directories that `other` lacks above the files of this tree.
+    pub fn missing_parents(&self, other: &Tree) -> Entries {
+        let mut parents = self.parents.clone();
+        parents.retain(|path, _| !other.parents.contains_key(path));
+        parents
+    }
 }
 
 /// What one node knows about the files of a group's services.
@@ -66,6 +102,9 @@ pub struct Preview {
     /// The local directories that are declared writable, each with its unit.
     pub writable: BTreeMap<String, String>,
     pub warnings: BTreeSet<String>,
+    /// What a standby should copy from this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sync_paths: Vec<String>,
 }
 
 /// The findings that an operator has declared to be intended.

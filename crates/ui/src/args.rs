@@ -101,6 +101,9 @@ pub enum Command {
     ReplaceNode {
         /// Node name or ssh destination.
         node: String,
+        /// Also copy the services' files from this node, align the ids and rebuild the replicas.
+        #[arg(long, value_name = "NODE")]
+        copy_from: Option<String>,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -407,6 +410,14 @@ pub struct Setup {
     /// Make writes to the database wait rather than complete on one node alone.
     #[arg(long, requires = "database")]
     pub strict: bool,
+    /// Copy the service's files from this node to the other candidates, now and after each change, and align the ids.
+    #[arg(
+        long,
+        value_name = "NODE",
+        requires = "unit",
+        conflicts_with = "by_hand"
+    )]
+    pub copy_from: Option<String>,
     /// Node that only votes.
     #[arg(id = "witness", long = "witness", value_name = "NODE")]
     pub witnesses: Vec<String>,

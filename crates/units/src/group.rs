@@ -58,6 +58,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     storage::render(group, &mut files);
     probes::render(group, &services, &mut files);
     files.extend(timers::render(group, members));
+    files.extend(crate::synced_files::render(group, members));
     files.extend(replica::render(group));
     files.insert(
         format!("hotspare-leased.service.d/50-{group}.conf"),

@@ -18,6 +18,7 @@ mod roles;
 mod stack;
 mod storage;
 pub mod suspension;
+mod synced_files;
 pub mod text;
 mod timers;
 pub mod unit_files;

@@ -1,6 +1,6 @@
 //! Per-node drop-ins: which daemons run, fencing, and disk heartbeats.
 
-use crate::builder::{Files, drop_in, header};
+use crate::builder::{BINDIR, Files, drop_in, header};
 use crate::text::value;
 use hotspare_config::{Config, FenceKind, unit_of_path};
 
@@ -17,8 +17,25 @@ pub fn daemon_drop_ins(config: Option<(&Config, &str)>, votes_elsewhere: bool) -
         if config.groups_of(me).next().is_some() {
             wants.push("hotspare-leased.service");
         }
-        if config.groups_of(me).any(|group| group.enforces_footprint) {
+        if config
+            .groups_of(me)
+            .any(|group| group.enforces_footprint || !group.sync_paths.is_empty())
+        {
             wants.push("hotspare-footprint.service");
+        }
+
+        if config.voters.len() < 3 && config.runs_voter(me) && config.groups_of(me).next().is_some()
+        {
+            files.insert(
+                "hotspare-arbiter.service.d/50-leave.conf".into(),
+                header("No lease can be renewed without this voter")
+                    .section("Service")
+                    .set(
+                        "ExecStop",
+                        format!("-+{BINDIR}/hotspare-gate %n --act leave"),
+                    )
+                    .set("NotifyAccess", "exec"),
+            );
         }
 
         let disks: Vec<String> = config.quorum_disks_of(me).map(|disk| disk.unit()).collect();

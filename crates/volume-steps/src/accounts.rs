@@ -9,6 +9,7 @@ use super::{service, tree, writers};
 use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
+use hotspare_config::limits::SHOWN;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::say;
 use hotspare_ipc::health::runs_here;
@@ -112,6 +113,7 @@ pub fn running_users(group: &Group) -> Result<Vec<Account>> {
 pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec<String>> {
     let running = units::running_with_dependents(&group.units);
     let mut steps = Vec::new();
+    let mut problems = Vec::new();
     for database in &DATABASES {
         let wanted = ids
             .iter()
@@ -124,8 +126,14 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
         let is_known =
             |id: u32| process::output("getent", &[database.name, &id.to_string()]).is_some();
         for (name, change) in database.plan(database.read()?, &wanted.collect(), is_known)? {
-            database.ensure_unused(&name, change.from, &running)?;
-            database.ensure_unused(&name, change.to, &running)?;
+            for id in [change.from, change.to] {
+                problems.extend(
+                    database
+                        .ensure_unused(&name, id, &running)
+                        .err()
+                        .map(String::from),
+                );
+            }
             steps.push((database, name, change));
         }
     }
@@ -134,7 +142,8 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
     let stores = CONTAINER_STORES
         .map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new()));
     scope.excluded.extend(stores.into_iter().flatten());
-    let lines = check_files(group, &steps, &scope)?;
+    let lines = check_files(group, &steps, &scope, &mut problems)?;
+    ensure!(problems.is_empty(), No, "{}", problems.join("\n  "));
     if dry_run {
         return Ok(lines);
     }
@@ -157,11 +166,12 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
     Ok(lines)
 }
 
-/// Fails if a step could affect files of something other than its account. Returns a description of each step.
+/// Adds a problem if a step could affect files of something other than its account. Returns a description of each step.
 fn check_files(
     group: &Group,
     steps: &[(&Database, String, IdChange)],
     scope: &LocalScope,
+    problems: &mut Vec<String>,
 ) -> Result<Vec<String>> {
     let data: Vec<&Path> = group
         .mounts()
@@ -174,13 +184,11 @@ fn check_files(
 
     let mut lines = Vec::new();
     for (index, (Database { noun, label, .. }, name, change)) in steps.iter().enumerate() {
-        let refuse = |path: &Path, cause| {
-            failure!(
-                No,
-                "the {label} of {noun} {name} has to change, but {} {cause}; change the id \
-                 manually",
-                path.display()
-            )
+        let mut refuse = |path: &Path, cause, fix: String| {
+            let path = path.display();
+            problems.push(format!(
+                "the {label} of {noun} {name} has to change, but {path} {cause}; {fix}"
+            ));
         };
         let user = nix::unistd::User::from_name(name).ok().flatten();
         // usermod changes the files in the home directory, wherever that is.
@@ -196,7 +204,13 @@ fn check_files(
                 })
             && !data.iter().any(|directory| user.dir.starts_with(directory))
         {
-            return Err(refuse(&user.dir, "is its home and is not entirely local"));
+            refuse(
+                &user.dir,
+                "is its home and is not entirely local",
+                format!(
+                    "change it for the time of this command: usermod --home /nonexistent {name}"
+                ),
+            );
         }
 
         let paths = &found[&(change.kind, change.from)];
@@ -210,17 +224,23 @@ fn check_files(
         let home = user.as_ref().map(|user| user.dir.as_path());
         let is_own = |path: &Path| {
             belongs_to_account(path, name, home, &data)
+                || is_packaged_state(path)
                 || (home == Some(path) && is_empty_child(path, Path::new("/srv")))
         };
-        if let Some(path) = paths
+        for path in paths
             .iter()
             .chain(gained)
-            .find(|path| !is_own(path.as_path()))
+            .filter(|it| !is_own(it))
+            .take(SHOWN)
         {
-            return Err(refuse(
+            let quoted = hotspare_daemon::shell_quote(path.display().to_string());
+            refuse(
                 path,
                 "has that id or the new one, and may belong to a container or a backup",
-            ));
+                format!(
+                    "if it is the {noun}'s own, move it for the time of this command: mv {quoted} /var/tmp/"
+                ),
+            );
         }
 
         let places: BTreeSet<String> = paths
@@ -284,6 +304,12 @@ fn belongs_to_account(path: &Path, name: &str, home: Option<&Path>, data: &[&Pat
         || path.parent() == Some(state)
         || path.starts_with(state.join(name))
         || home.is_some_and(|home| home.parent() == Some(state) && path.starts_with(home))
+}
+
+/// Checks whether a package has installed `path` below /var/lib, or its directory.
+fn is_packaged_state(path: &Path) -> bool {
+    let is_packaged = |it: &Path| cmd!("dpkg-query", "-S", it).run().is_ok();
+    path.starts_with("/var/lib") && path.ancestors().take(2).any(is_packaged)
 }
 
 /// Checks whether `path` is an empty directory in `parent`. A home in /srv with content may hold backups or the files
@@ -420,8 +446,8 @@ impl Database {
                 let unit = cgroup.rsplit('/').next().unwrap_or_default();
                 fail!(
                     No,
-                    "the {} of {} {name} has to change, but {description} uses {id}; stop \
-                     {unit} until this command has finished",
+                    "the {} of {} {name} has to change, but {description} uses {id}; stop it \
+                     until this command has finished: systemctl stop {unit}",
                     self.label,
                     self.noun
                 );

@@ -44,3 +44,12 @@ with subtest("it is removed"):
     site.require("")
     run(witness, REMOVE)
     switch_over().fail("mountpoint /srv/files")
+
+with subtest("both volumes are removed with their data"):
+    primary = site.assert_intact()
+    primary.succeed("mkdir /srv/more; echo one > /srv/more/file")
+    run(witness, "hotspare volume add more --data /srv/more --size 40M")
+    primary.succeed("echo two > /srv/more/file")
+    for name in ("more", "data"):
+        run(witness, f"hotspare volume remove {name}")
+        site.assert_intact().succeed("grep two /srv/more/file", f"! mountpoint /srv/{name}")

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const NOTICE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The number of messages that are kept for the monitor, or sent for one request.
-const QUEUE_MAX: usize = 16;
+const QUEUE_MAX: usize = 64;
 
 /// The state of the relay for one group.
 #[derive(Default)]

@@ -101,7 +101,7 @@ impl GroupCheck<'_> {
         }
 
         for finding in tracked.iter_mut().chain(&mut saved) {
-            finding.text.insert_str(0, "cannot start on this node: ");
+            finding.text.insert_str(0, super::CANNOT_START);
             finding.group = Some(group.name.clone());
         }
         Problems { tracked, saved }

@@ -26,6 +26,7 @@ pub struct RawGroup {
     pub addresses: Vec<RawAddress>,
     pub on_quorum_loss: Option<Spanned<String>>,
     pub footprint: Option<Spanned<String>>,
+    pub sync_paths: Vec<Spanned<String>>,
     pub address_order: Option<Spanned<String>>,
     pub hostname: Option<Spanned<String>>,
     pub units: Vec<Spanned<String>>,
@@ -197,6 +198,9 @@ const SETTINGS: &[Setting] = &[
     }),
     once("on-hang", |group, line| {
         group.on_hang = line.word("\"warn\" or \"failover\"")
+    }),
+    many("sync-path", |group, line| {
+        group.sync_paths.extend(line.words(1..=1, "one path"))
     }),
     once("footprint", |group, line| {
         group.footprint = line.word("\"warn\" or \"enforce\"")

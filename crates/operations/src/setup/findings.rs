@@ -27,6 +27,7 @@ impl<'a> Findings<'a> {
         group: &'a Group,
         all: &FactsByNode,
         migration: Option<&Migration>,
+        preparation: &super::copy::Preparation,
     ) -> Findings<'a> {
         let mut findings = Findings {
             draft,
@@ -90,6 +91,7 @@ impl<'a> Findings<'a> {
             preview
                 .warnings
                 .iter()
+                .filter(|text| *node == group.candidates[0] || !preparation.may_solve(text))
                 .for_each(|text| nodes_by_text.entry(text).or_default().push(node));
         }
         findings.warnings.extend(
@@ -203,6 +205,15 @@ impl<'a> Findings<'a> {
             .flat_map(Entries::keys)
             .collect::<BTreeSet<_>>()
         {
+            if self.group.syncs(path)
+                || self
+                    .group
+                    .sync_paths
+                    .iter()
+                    .any(|it| Path::new(it).starts_with(path))
+            {
+                continue;
+            }
             let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
             for (node, theirs) in entries
                 .iter()
@@ -221,7 +232,7 @@ impl<'a> Findings<'a> {
                         .push(format!("{path} differs between {first} and {node}"));
                 } else if theirs.contains_key(parent) || !entries[first].contains_key(parent) {
                     self.warnings.push(format!(
-                        "{node} lacks {path}. If the service needs it, copy it from {first}"
+                        "{node} lacks {path}. If the service needs it, run on {first}: rsync -aR {} {node}:/", shell_quote(path)
                     ));
                 }
             }

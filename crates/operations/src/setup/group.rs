@@ -36,14 +36,14 @@ pub fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Op
 /// Adds the group, or resumes an interrupted run.
 pub fn add(
     cluster: &dyn Cluster,
-    options: &SetupOptions,
+    options: &mut SetupOptions,
     mut plan: Layout,
     all: &FactsByNode,
     text: &str,
     confirmation: Confirmation,
 ) -> Result<Exit> {
     let args = &options.args;
-    let name = options.group_name();
+    let name = &options.group_name().to_owned();
     let configs = Configurations::read(cluster, text, confirmation.dry_run)?;
     let base = &configs.newest;
     let before = parse(base)?;
@@ -67,8 +67,18 @@ pub fn add(
         .sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
     let plan = &plan;
     let without_volume = with_group(base, name, &render_group(options, plan, all))?;
+    if has_data {
+        let draft = volume_config::add(&without_volume, name, name, &args.data)?;
+        super::copy::plan(options, all, &draft)?;
+    } else if existing.is_none() {
+        super::copy::plan(options, all, &without_volume)?;
+    }
+    let SetupOptions {
+        args, preparation, ..
+    } = &*options;
+    let without_volume = preparation.with_paths(without_volume)?;
     let source = &plan.candidates[0];
-    let mut summary = render_plan(options, plan, all, false);
+    let mut summary = render_plan(options, plan, all, false) + &preparation.summary();
 
     let mut draft = without_volume.clone();
     let mut migration = None;
@@ -90,7 +100,7 @@ pub fn add(
                 .map(|node| (node, volume.request(node, VolumeAction::StopUnits))),
         );
         summary += &migration
-            .insert(Migration::check(cluster, volume, source, &args.data)?)
+            .insert(preparation.check_with(Migration::check(cluster, volume, source, &args.data))?)
             .summary;
         summary += "The service restarts a second time when its data moves to the volume.\n";
     } else if existing.is_some() {
@@ -98,16 +108,22 @@ pub fn add(
         preview.clone_from(base);
         summary = format!("Group {name} already exists and will be kept.\n");
     }
-    cluster.preview(&preview)?;
+    preparation.check_with(Ok(()))?;
+    // The distribution repeats this check, once the standbys have their units.
+    if preparation.new_units.is_empty() {
+        cluster.preview(&preview)?;
+    }
 
     let planned = parse(&draft)?;
     let group = planned.group(name).expect("it was added");
     let is_new = has_data || existing.is_none();
-    let findings = is_new.then(|| Findings::gather(&draft, group, all, migration.as_ref()));
+    let findings =
+        is_new.then(|| Findings::gather(&draft, group, all, migration.as_ref(), preparation));
     summary.extend(findings.iter().map(Findings::summary));
     if !confirmation.approve(&summary)? {
         return Ok(Exit::Done);
     }
+    preparation.run()?;
     findings.iter().try_for_each(Findings::accept)?;
 
     // No gate stops the service on the nodes that are not candidates yet.

@@ -36,6 +36,7 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
             .iter()
             .any(|unit| all[name].active.contains(unit))
     });
+    candidates.sort_by_key(|name| Some(name) != args.copy_from.as_ref());
     if candidates.len() < 2 {
         let there = if candidates.is_empty() {
             "no node".into()
@@ -43,7 +44,7 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
             format!("{} only", candidates[0])
         };
         problems.push(format!(
-            "{} is installed on {there}; install it on at least two nodes",
+            "{} is installed on {there}; install it on at least two nodes, or copy your own unit files with --copy-from",
             required.join(" and ")
         ));
     }

@@ -19,6 +19,7 @@ pub struct SetupOptions {
     pub args: Setup,
     outage_budget: Option<Duration>,
     pub probes: Vec<ProbeLine>,
+    pub preparation: super::copy::Preparation,
     /// The ssh destination that was given for each node.
     pub destinations: BTreeMap<String, String>,
 }
@@ -33,6 +34,7 @@ impl SetupOptions {
                 .transpose()?,
             probes: ProbeLine::parse_all(&args.group)?,
             destinations: BTreeMap::new(),
+            preparation: Default::default(),
             args,
         })
     }

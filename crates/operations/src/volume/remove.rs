@@ -38,7 +38,7 @@ pub fn plan(
     if volume.text != *newest {
         let was_discarded = parse(newest)?
             .group(group)
-            .is_none_or(|it| it.candidates.len() > 1 || it.has_data());
+            .is_none_or(|it| it.candidates.len() > 1);
         if was_discarded {
             describe(&mut plan, &volume, &volume.primary()?, true)?;
             ensure!(
@@ -142,7 +142,6 @@ fn node_with_data(cluster: &dyn Cluster, volume: &mut ClusterVolume) -> Result<O
 fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) -> Result {
     let name = &volume.volume.name;
     let group = &volume.group.name;
-    let is_last = volume.group.volumes.len() == 1;
     let directories = hotspare_volume_steps::directories::data_directories(&volume.volume);
     let backing = shell_quote(volume.backing(node));
 
@@ -155,7 +154,7 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
                  --from {backing}"
             );
         }
-        Some(mount) if is_last && volume_config::is_plain(&volume.volume) => {
+        Some(mount) if volume_config::is_plain(&volume.volume) => {
             plan.summary = format!(
                 "Volume {name} will be copied to the local directory {} on {node}.\n\
                  Group {group} will restart once, with {node} as its only candidate: no other node will have the data.\n",
@@ -178,14 +177,9 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
             );
         }
         _ => {
-            let reason = if is_last {
-                "it is not a single plain file system"
-            } else {
-                "local data would not follow a failover"
-            };
             fail!(
                 No,
-                "cannot copy volume {name} to a local directory: {reason}",
+                "cannot copy volume {name} to a local directory: it is not a single plain file system",
                 help = "Move the data that you need, then run: hotspare volume remove {name} --discard"
             );
         }

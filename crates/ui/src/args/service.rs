@@ -45,8 +45,8 @@ pub struct Drift {
     /// Only this group [default: all].
     #[arg(long)]
     pub group: Option<String>,
-    /// Make each PATH on the other candidates match that of NODE, and keep backups.
-    #[arg(long, value_name = "NODE", requires = "paths")]
+    /// Make the files on the other candidates match those of NODE, and keep backups.
+    #[arg(long, value_name = "NODE")]
     pub copy_from: Option<String>,
     /// Accept the differences until a file changes again. Unreplicated data is accepted only if PATH names it.
     #[arg(long, conflicts_with = "copy_from")]

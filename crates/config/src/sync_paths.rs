@@ -1,0 +1,102 @@
+//! Validation of `sync-path`.
+
+use crate::fields::report;
+use crate::problem::Problem;
+use crate::schema::RawGroup;
+use std::path::Path;
+
+/// Every candidate hears the messages between all others, and the lease client queues only so many.
+const CANDIDATES_MAX: usize = 5;
+/// The entries of /etc that identify a machine, or decide how it boots and who can log in.
+const IDENTITY: &str = "NetworkManager adjtime crypttab fstab group group- gshadow gshadow- hostid hostname hosts \
+    hotspare iscsi krb5.keytab ld.so.cache lvm machine-id machine-info mdadm mtab netplan network nixos nvme passwd \
+    passwd- resolv.conf shadow shadow- ssh static subgid subuid sysconfig/network-scripts systemd/network \
+    systemd/system.control systemd/system/multi-user.target.wants";
+const SYSTEM: &str = "/bin /boot /dev /lib /nix /proc /root/.ssh /run /sbin /sys /usr/bin /usr/lib /usr/sbin \
+    /var/lib/dbus /var/lib/dpkg /var/lib/systemd";
+
+/// Checks whether `path` is, contains or lies in something that each machine must keep for itself.
+#[must_use]
+pub fn belongs_to_machine(path: &str) -> bool {
+    let identity = IDENTITY.split(' ').map(|name| format!("/etc/{name}"));
+    path.starts_with("/var/lib/hotspare")
+        || identity
+            .chain(SYSTEM.split(' ').map(String::from))
+            .any(|own| Path::new(&own).starts_with(path) || Path::new(path).starts_with(own))
+}
+
+impl crate::Group {
+    /// Checks whether `path` follows the primary.
+    #[must_use]
+    pub fn syncs(&self, path: &str) -> bool {
+        is_plain(path)
+            && self
+                .sync_paths
+                .iter()
+                .any(|it| Path::new(path).starts_with(it))
+    }
+}
+
+fn is_plain(path: &str) -> bool {
+    path.strip_prefix('/')
+        .is_some_and(|rest| rest.split('/').all(|it| !["", ".", ".."].contains(&it)))
+}
+
+pub(crate) fn read(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<String> {
+    let mut paths = Vec::new();
+    for given in &group.sync_paths {
+        let path = given.value.trim_end_matches('/');
+        let (cause, help) = if !is_plain(path) || path.contains('*') {
+            (
+                "it is not a plain absolute path",
+                "name a file or directory, such as \"/etc/nginx\"",
+            )
+        } else if belongs_to_machine(path) {
+            (
+                "it has files of the machine itself",
+                "name only the service's own files",
+            )
+        } else if group.is_lock() || group.candidates.len() > CANDIDATES_MAX {
+            (
+                "the group is a lock or has more than five candidates",
+                "remove this line",
+            )
+        } else {
+            paths.push(path.into());
+            continue;
+        };
+        report(
+            problems,
+            given.span,
+            format!("cannot copy \"{}\": {cause}", given.value),
+            help,
+        );
+    }
+    paths
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Config;
+
+    #[test]
+    fn only_a_services_own_files_can_follow() {
+        let parse = |path: &str| {
+            let text = include_str!("../../../kdl-examples/workloads/nginx.kdl");
+            Config::parse(
+                "",
+                &text.replacen(
+                    "    unit ",
+                    &format!("    sync-path \"{path}\"\n    unit "),
+                    1,
+                ),
+            )
+        };
+        for path in "/ /etc /etc/ssh/key /etc/systemd/system /nix/store/a /var/lib /var/lib/hotspare-gate etc/a /etc/a/../shadow /etc/*".split(' ') {
+            assert!(parse(path).is_err(), "{path}");
+        }
+        let group = &parse("/etc/nginx/").unwrap().groups[0];
+        assert!(group.syncs("/etc/nginx") && group.syncs("/etc/nginx/a"));
+        assert!(!group.syncs("/etc/nginx2") && !group.syncs("/etc/nginx/../shadow"));
+    }
+}

@@ -1,0 +1,137 @@
+//! `hotspare setup --copy-from`: prepares the standbys from the node on which the service is configured.
+
+use super::{FactsByNode, SetupOptions};
+use crate::file_copy::FileCopy;
+use hotspare_checks::start::CANNOT_START;
+use hotspare_cluster::volume_config::add_sync_paths;
+use hotspare_cluster::{ensure_no_problems, refuse};
+use hotspare_node::edit::parse;
+use hotspare_os::prelude::*;
+use hotspare_ui::prompt::{ask, is_interactive};
+
+#[derive(Default)]
+pub struct Preparation {
+    copy: Option<FileCopy>,
+    /// The units that a standby gets only with the copy.
+    pub new_units: Vec<String>,
+}
+
+/// Counts the source's own unit files as installed on the nodes that will get them.
+pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
+    let args = &mut options.args;
+    let Some(source) = &mut args.copy_from else {
+        return Ok(());
+    };
+    let Some((name, _)) = options
+        .destinations
+        .iter()
+        .find(|it| it.0 == source || it.1 == source)
+    else {
+        refuse!("--copy-from names {source}, which is not in the list of nodes");
+    };
+    source.clone_from(name);
+    if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("sync-path")) {
+        refuse!("{node} has a release without --copy-from; upgrade it");
+    }
+
+    let local = all[name].local_units.clone();
+    let is_undecided =
+        args.witnesses.is_empty() && all.len() > 2 && local.len() == all[name].installed.len();
+    let has_standby = all.values().filter(|it| !it.installed.is_empty()).count() > 1;
+    if is_undecided && !has_standby {
+        refuse!(
+            "any node could get the units of {name}; name the one that only votes with --witness"
+        );
+    }
+    for (node, facts) in all {
+        if !(args.witnesses.contains(node) || is_undecided && facts.installed.is_empty()) {
+            let missing = Vec::from_iter(
+                local
+                    .iter()
+                    .filter(|it| !facts.installed.contains(it))
+                    .cloned(),
+            );
+            facts.installed.extend(missing.clone());
+            options.preparation.new_units.extend(missing);
+        }
+    }
+    Ok(())
+}
+
+/// Plans the copy for the group in `draft`. A terminal offers it if any file differs.
+pub fn plan(options: &mut SetupOptions, all: &FactsByNode, draft: &str) -> Result {
+    let config = parse(draft)?;
+    let Some(group) = options
+        .groups_in(&config)
+        .find(|it| !it.units.is_empty())
+        .cloned()
+    else {
+        return Ok(());
+    };
+    let args = &mut options.args;
+    let first = &group.candidates[0];
+    let prepare = |source| FileCopy::prepare(draft, &group, source, &group.candidates);
+    let may_offer = is_interactive()
+        && !args.yes
+        && !args.dry_run
+        && group.sync_paths.is_empty()
+        && all.values().all(|it| it.knows("sync-path"));
+
+    let mut copy = args.copy_from.as_deref().map(prepare).transpose()?;
+    if copy.is_none()
+        && may_offer
+        && let Ok(offer) = prepare(first)
+        && !offer.summary.is_empty()
+    {
+        let answer = ask(&format!(
+            "The service's files differ. Copy them from {first}, now and after each change? [y/N]"
+        ))?;
+        copy = answer.to_lowercase().starts_with('y').then_some(offer);
+    }
+    args.data.align_ids |= copy.is_some();
+    options.preparation.copy = copy;
+    Ok(())
+}
+
+impl Preparation {
+    /// Adds the `sync-path` lines to a configuration.
+    pub fn with_paths(&self, text: String) -> Result<String> {
+        match &self.copy {
+            Some(FileCopy { group, .. }) => add_sync_paths(&text, &group.name, &group.sync_paths),
+            None => Ok(text),
+        }
+    }
+
+    /// Checks whether a finding may disappear with the copy. The start check is repeated afterwards.
+    pub fn may_solve(&self, finding: &str) -> bool {
+        self.copy.is_some()
+            && (finding.contains(CANNOT_START)
+                || self.new_units.iter().any(|it| finding.contains(it)))
+    }
+
+    /// Fails with the obstacles of the copy and those of `other` together.
+    pub fn check_with<T>(&self, other: Result<T>) -> Result<T> {
+        let problems = self.copy.as_ref().map_or(&[][..], |it| &it.problems);
+        let value = other.annotate(|failure| {
+            failure
+                .message
+                .extend(problems.iter().map(|it| format!("\n  {it}")))
+        })?;
+        ensure_no_problems(problems).map(|()| value)
+    }
+
+    pub fn summary(&self) -> String {
+        let describe = |it: &FileCopy| {
+            format!(
+                "{}These paths will follow the primary: {}\n",
+                it.summary,
+                it.group.sync_paths.join(" ")
+            )
+        };
+        self.copy.iter().map(describe).collect()
+    }
+
+    pub fn run(&self) -> Result {
+        self.copy.iter().try_for_each(FileCopy::run)
+    }
+}
