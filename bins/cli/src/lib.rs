@@ -32,6 +32,13 @@ pub fn main(files: EmbeddedFiles) -> ExitCode {
 }
 
 fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
+    if matches!(
+        command,
+        Command::Switchover { .. } | Command::Rehearse(_) | Command::Out { check: false }
+    ) {
+        hotspare_footprint::monitor::await_copies();
+    }
+
     match command {
         Command::Setup(args) => setup::run(*args),
         Command::Push {

@@ -32,7 +32,8 @@ const BUSY_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Index {
-    is_primary: bool,
+    /// This is the primary, and its files have not changed since.
+    may_follow: bool,
     tree: Tree,
     /// For each peer, the paths that have changed here since the two last agreed.
     changed: BTreeMap<String, BTreeSet<String>>,
@@ -50,6 +51,7 @@ pub struct FileSync {
     pub group: Group,
     me: String,
     key: Option<Key>,
+    agreed: Agreed,
     index: Index,
     offer: Offer,
     /// The files in the offer, and when they were last current.
@@ -81,10 +83,11 @@ impl FileSync {
             group: group.clone(),
             me: me.into(),
             key: None,
+            agreed: Agreed::new(),
             index: Index::default(),
             offer: Offer::default(),
             offered: None,
-            latest: (Listing::new(), now),
+            latest: (Listing::default(), now),
             peers: group
                 .candidates
                 .iter()
@@ -149,9 +152,20 @@ impl FileSync {
             ));
         }
 
+        // After a command has copied files, everything that was seen before it would look like a new change.
+        let agreed = load(group, "agreed")?;
+        if self.agreed != agreed {
+            self.agreed = agreed;
+            self.offer.id = 0;
+            self.peers
+                .values_mut()
+                .for_each(|it| it.download = Download::default());
+        }
+
         let was_installed = install::finish(group)?;
         let now = Instant::now();
-        let listing = tree::list(&group.sync_paths, scope)?;
+        let listing = tree::list(&group.sync_paths, scope);
+        self.problems.extend(listing.refused.first().cloned());
         if listing != self.latest.0 {
             self.latest = (listing.clone(), now);
         }
@@ -159,8 +173,8 @@ impl FileSync {
         match &mut self.offered {
             Some((offered, at)) if *offered == listing => *at = now,
             _ if was_installed || !is_primary || now - self.latest.1 >= SETTLE_TIME => {
-                let (tree, contents) = tree::read(&group.sync_paths, &listing)?;
-                if tree::list(&group.sync_paths, scope)? == listing {
+                let (tree, contents) = tree::read(&listing)?;
+                if tree::list(&group.sync_paths, scope) == listing {
                     self.index.tree = tree;
                     self.offer.contents = contents;
                     self.offered = Some((listing, now));
@@ -169,8 +183,9 @@ impl FileSync {
             }
             Some((offered, at)) if now - *at > WAIT_MAX => {
                 let changing = listing
+                    .files
                     .iter()
-                    .filter(|(path, it)| offered.get(*path) != Some(it));
+                    .filter(|(path, it)| offered.files.get(*path) != Some(it));
                 let paths = summarise(&changing.map(|it| it.0.clone()).collect());
                 self.problems.extend(
                     paths.map(|it| format!("files are not copied while {it} keeps changing")),
@@ -178,19 +193,34 @@ impl FileSync {
             }
             _ => {}
         }
-        if std::mem::replace(&mut self.index.is_primary, is_primary) != is_primary
+        let may_follow = is_primary && self.offered.as_ref().is_some_and(|it| it.1 == now);
+        if std::mem::replace(&mut self.index.may_follow, may_follow) != may_follow
             || self.offer.id == 0
         {
-            self.publish(&load(&self.group, "agreed")?)?;
+            self.publish()?;
         }
         Ok(())
     }
 
-    fn publish(&mut self, agreed: &Agreed) -> io::Result<()> {
+    /// Records the files that equal those of the peer `name`, and forgets those that it has `removed`.
+    fn agree(&mut self, name: &str, theirs: &Tree, removed: &BTreeSet<String>) -> io::Result<()> {
+        let mut agreed = self.agreed.clone();
+        let base = agreed.entry(name.into()).or_default();
+        merge::agree(base, &self.index.tree, theirs);
+        base.retain(|path, _| !removed.contains(path));
+        if agreed == self.agreed {
+            return Ok(());
+        }
+        save(&self.group, "agreed", &agreed)?;
+        self.agreed = agreed;
+        self.publish()
+    }
+
+    fn publish(&mut self) -> io::Result<()> {
         for name in self.peers.keys() {
             let changed = merge::changes(
                 &self.index.tree,
-                agreed.get(name).unwrap_or(&BTreeMap::new()),
+                self.agreed.get(name).unwrap_or(&BTreeMap::new()),
             );
             self.index.changed.insert(name.clone(), changed);
         }
@@ -223,49 +253,38 @@ impl FileSync {
                 continue;
             };
             let theirs: Index = serde_json::from_slice(index)?;
-            let follows = theirs.is_primary
-                && !self.index.is_primary
+            let follows = theirs.may_follow
+                && !runs_here(&self.group.name)
                 && theirs.tree.entries != self.index.tree.entries;
             peer.matched = offers.filter(|_| !follows);
 
-            let mut agreed: Agreed = load(&self.group, "agreed")?;
-            let before = agreed.clone();
-            merge::agree(
-                agreed.entry(name.clone()).or_default(),
-                &self.index.tree,
-                &theirs.tree,
-            );
-            if agreed != before {
-                save(&self.group, "agreed", &agreed)?;
-                self.publish(&agreed)?;
-            }
+            self.agree(&name, &theirs.tree, &BTreeSet::new())?;
             if follows {
-                self.follow(&name, &theirs, &agreed[&name], scope)?;
+                self.follow(&name, &theirs, scope)?;
             }
         }
         Ok(())
     }
 
     /// Downloads the changes of the primary `name`, and installs them once all have arrived.
-    fn follow(
-        &mut self,
-        name: &str,
-        theirs: &Index,
-        base: &merge::Base,
-        scope: &LocalScope,
-    ) -> io::Result<()> {
+    fn follow(&mut self, name: &str, theirs: &Index, scope: &LocalScope) -> io::Result<()> {
         let own = &self.index.tree;
         let changed = theirs.changed.get(&self.me).cloned().unwrap_or_default();
         let merge = merge::plan(
             own,
-            base,
+            &self.agreed[name],
             &theirs.tree,
             &changed,
             &load(&self.group, "accepted")?,
         );
+        let rest = if merge.holds_others {
+            "; other changes wait for it"
+        } else {
+            ""
+        };
         self.problems.extend(
             summarise(&merge.conflicts)
-                .map(|it| format!("keeps its own {it}, which differs from {name}")),
+                .map(|it| format!("keeps its own {it}, which differs from {name}{rest}")),
         );
         let Some(paths) = summarise(&merge.copies) else {
             return Ok(());
@@ -312,14 +331,9 @@ impl FileSync {
         self.update_offer(scope)?;
 
         // The primary's next change may arrive before the next comparison. A directory can outlast its removal.
-        let mut agreed: Agreed = load(&self.group, "agreed")?;
-        let base = agreed.entry(name.into()).or_default();
-        merge::agree(base, &self.index.tree, &theirs.tree);
-        base.retain(|path, _| {
-            !merge.copies.contains(path) || theirs.tree.entries.contains_key(path)
-        });
-        save(&self.group, "agreed", &agreed)?;
-        self.publish(&agreed)
+        let mut removed = merge.copies;
+        removed.retain(|it| !theirs.tree.entries.contains_key(it));
+        self.agree(name, &theirs.tree, &removed)
     }
 
     pub fn receive(&mut self, from: &str, sealed: &[u8]) {

@@ -191,10 +191,12 @@ fn placement_changes(
 
 /// Lists the changes that would take effect only at the next switchover.
 fn deferred_changes(before: &Config, after: &Config, primary_for: &[&str]) -> Vec<String> {
-    let changed = primary_for
-        .iter()
-        .copied()
-        .filter(|name| before.group(name) != after.group(name));
+    let changed = primary_for.iter().copied().filter(|name| {
+        before
+            .group(name)
+            .zip(after.group(name))
+            .is_none_or(|(old, new)| hotspare_node::active::needs_restart(old, new))
+    });
     let moved = before.moved_resources(after);
     changed
         .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))

@@ -81,6 +81,13 @@ pub fn sync_paths(
             _ => Some(top.map_or(path.clone(), |it| format!("/etc/{it}"))),
         });
     }
+    // A service may name a table, but read its compiled form.
+    let compiled = paths
+        .iter()
+        .flat_map(|path| ["db", "cdb", "lmdb"].map(|it| format!("{path}.{it}")));
+    paths.extend(Vec::from_iter(
+        compiled.filter(|it| Path::new(it).is_file()),
+    ));
     paths.retain(|it| !belongs_to_machine(it));
     let is_outermost = |path: &&String| {
         !paths
@@ -94,19 +101,11 @@ pub fn sync_paths(
 fn is_static(path: &str, scope: &LocalScope) -> bool {
     let is_fixed =
         |it: std::fs::Metadata| it.uid() == 0 && (it.is_symlink() || it.mode() & 0o022 == 0);
-    // Start scripts mention these in their search path.
-    ![
-        "/usr/local/bin",
-        "/usr/local/sbin",
-        "/usr/local/lib",
-        "/usr/local/share",
-    ]
-    .contains(&path)
-        && !scope.excluded.iter().any(|it| it.starts_with(path))
-        && tree::list(&[path.into()], scope).is_ok_and(|listing| {
-            listing.values().map(|it| it.1).sum::<u64>() <= CONTENT_BYTES_MAX
-                && listing
-                    .keys()
-                    .all(|it| std::fs::symlink_metadata(it).is_ok_and(is_fixed))
-        })
+    let listing = tree::list(&[path.into()], scope);
+    !scope.excluded.iter().any(|it| it.starts_with(path))
+        && listing.refused.is_empty()
+        // A directory such as /usr/local/bin or /srv is not the service's own.
+        && (places::can_replicate(Path::new(path)) || !Path::new(path).is_dir())
+        && listing.bytes() <= CONTENT_BYTES_MAX
+        && listing.files.keys().all(|it| std::fs::symlink_metadata(it).is_ok_and(is_fixed))
 }

@@ -112,8 +112,7 @@ fn run(
             json!(backup)
         }
         FootprintAction::List => {
-            let (mut tree, _) =
-                tree::read(&group.sync_paths, &tree::list(&group.sync_paths, scope)?)?;
+            let (mut tree, _) = tree::read(&tree::list(&group.sync_paths, scope))?;
             tree.versions = versions::of_group(group, scope);
             json!(tree)
         }

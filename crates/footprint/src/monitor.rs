@@ -1,12 +1,21 @@
-//! Starts `hotspare-footprint`, and asks it for a new round.
+//! Starts `hotspare-footprint`, and waits for its work.
 
-use super::UNIT;
+use super::files::fingerprint;
+use super::{UNIT, load, tree};
+use hotspare_config::Group;
+use hotspare_daemon::{clock, say_error};
+use hotspare_ipc::health::runs_here;
 use hotspare_os::failure;
 use hotspare_os::{prelude::*, wait};
+use hotspare_protocol::footprint::Agreed;
+use hotspare_volume_steps::scope::LocalScope;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+/// A change reaches the standbys within this time, if it can.
+const COPY_TIME: Duration = Duration::from_secs(30);
 /// While this file exists in the state directory, somebody waits for a new round.
 pub const REQUEST: &str = "request";
 /// How long a requested round may take. It is shorter than the timeout of a remote request.
@@ -27,6 +36,49 @@ pub(super) fn request_round(directory: &Path, timeout: Duration) -> io::Result<(
         help = "See: journalctl -u {UNIT}"
     )
     .into())
+}
+
+/// Before a switchover, waits for the files that have just been edited on this primary to reach the standbys.
+pub fn await_copies() {
+    let Some(((config, me), scope)) =
+        hotspare_node::node::config_and_name().zip(LocalScope::read().ok())
+    else {
+        return;
+    };
+    let is_recent = |path: &String| {
+        let changed = std::fs::symlink_metadata(path).map_or(0, |it| it.ctime().cast_unsigned());
+        clock::unix_time().abs_diff(changed) < COPY_TIME.as_secs()
+    };
+    let is_pending = |group: &Group| -> io::Result<bool> {
+        let entries = tree::read(&tree::list(&group.sync_paths, &scope))?
+            .0
+            .entries;
+        let own = entries
+            .iter()
+            .map(|(path, it)| (path.clone(), fingerprint(Some(it))))
+            .collect();
+        let agreed: Agreed = load(group, "agreed")?;
+        Ok(entries.keys().any(is_recent)
+            && group
+                .candidates
+                .iter()
+                .filter_map(|it| agreed.get(it))
+                .any(|it| *it != own))
+    };
+
+    for group in config
+        .groups_of(&me)
+        .filter(|it| !it.sync_paths.is_empty() && runs_here(&it.name))
+    {
+        let is_done = || !is_pending(group).unwrap_or(false);
+        if !is_done() {
+            say_error!(
+                "hotspare: waiting for the changed files of {} to reach the standby",
+                group.name
+            );
+            let _ = wait::until(COPY_TIME, 500, is_done);
+        }
+    }
 }
 
 /// Replaces this process with the monitor.

@@ -21,23 +21,50 @@ use std::path::{Path, PathBuf};
 
 const BYTES_MAX: u64 = 4 << 20;
 
-/// The inode, size and change time of each path. It changes with any file, and is cheap to read.
-pub type Listing = BTreeMap<String, (u64, u64, [i64; 2])>;
+/// The inode, size and change time of each path.
+type Stamps = BTreeMap<String, (u64, u64, [i64; 2])>;
 
-pub fn list(roots: &[String], scope: &LocalScope) -> io::Result<Listing> {
-    let mut pending = Vec::from_iter(roots.iter().map(PathBuf::from));
-    if let Some(root) = pending
-        .iter()
-        .find(|it| !scope.contains(it) || !scope.is_direct(&it.with_file_name("")))
-    {
-        return Err(Error::other(format!(
-            "{} is behind a link or is not local; correct its `sync-path`",
-            root.display()
-        )));
+/// It changes with any file, and is cheap to read.
+#[derive(Clone, Default, PartialEq)]
+pub struct Listing {
+    pub files: Stamps,
+    roots: Vec<String>,
+    pub refused: Vec<String>,
+}
+
+impl Listing {
+    pub fn bytes(&self) -> u64 {
+        self.files.values().map(|it| it.1).sum()
+    }
+}
+
+/// Lists the files. A root that cannot be copied does not hold up the others.
+pub fn list(roots: &[String], scope: &LocalScope) -> Listing {
+    let mut listing = Listing::default();
+    for root in roots {
+        match list_root(Path::new(root), &listing, scope) {
+            Ok(files) => {
+                listing.files.extend(files);
+                listing.roots.push(root.clone());
+            }
+            Err(error) => listing
+                .refused
+                .push(format!("{root} is not copied: {error}")),
+        }
+    }
+    listing
+}
+
+fn list_root(root: &Path, earlier: &Listing, scope: &LocalScope) -> io::Result<Stamps> {
+    if !scope.contains(root) || !scope.is_direct(&root.with_file_name("")) {
+        return Err(Error::other(
+            "it is behind a link or is not local; correct its `sync-path`",
+        ));
     }
 
-    let mut listing = Listing::new();
-    let mut bytes = 0;
+    let mut pending = vec![root.to_path_buf()];
+    let mut listing = Stamps::new();
+    let mut bytes = earlier.bytes();
     while let Some(path) = pending.pop() {
         let Some(file) = if_exists(path.symlink_metadata()).reading(&path)? else {
             continue;
@@ -55,14 +82,12 @@ pub fn list(roots: &[String], scope: &LocalScope) -> io::Result<Listing> {
         } else {
             [file.ctime(), file.ctime_nsec()]
         };
-        if listing
-            .insert(name.into(), (file.ino(), size, change))
-            .is_some()
-        {
-            continue;
-        }
+        listing.insert(name.into(), (file.ino(), size, change));
         bytes += size;
-        if size > copy::SIZE_MAX as u64 || bytes > BYTES_MAX || listing.len() > FILES_MAX {
+        if size > copy::SIZE_MAX as u64
+            || bytes > BYTES_MAX
+            || earlier.files.len() + listing.len() > FILES_MAX
+        {
             return Err(Error::other(format!(
                 "{name} exceeds the limits (1 MiB for a file, 4 MiB and {FILES_MAX} files in all); keep it on a volume"
             )));
@@ -83,9 +108,11 @@ pub fn list(roots: &[String], scope: &LocalScope) -> io::Result<Listing> {
 }
 
 /// Returns the listed files, and the content of each entry in their order.
-pub fn read(roots: &[String], listing: &Listing) -> io::Result<(Tree, Vec<Vec<u8>>)> {
+pub fn read(listing: &Listing) -> io::Result<(Tree, Vec<Vec<u8>>)> {
+    let roots = &listing.roots;
     let mut tree = Tree {
-        roots: roots.into(),
+        roots: roots.clone(),
+        refused: listing.refused.clone(),
         ..Tree::default()
     };
     let mut contents = Vec::new();
@@ -94,7 +121,7 @@ pub fn read(roots: &[String], listing: &Listing) -> io::Result<(Tree, Vec<Vec<u8
             .map(Option::flatten)
             .reading(path)
     };
-    for path in listing.keys() {
+    for path in listing.files.keys() {
         if let Some((entry, content)) = read(Path::new(path))? {
             tree.entries.insert(path.clone(), entry);
             contents.push(content);
@@ -210,23 +237,27 @@ mod tests {
             fs::write(path(name).join("key"), name).unwrap();
         }
         symlink(path("secret"), path("root/link")).unwrap();
-        let listing = list(&roots, scope).unwrap();
-        assert_eq!(read(&roots, &listing).unwrap().1.concat(), b"root/sub");
+        let listing = list(&roots, scope);
+        assert_eq!(read(&listing).unwrap().1.concat(), b"root/sub");
 
         fs::remove_dir_all(path("root/sub")).unwrap();
         symlink(path("secret"), path("root/sub")).unwrap();
-        assert!(read(&roots, &listing).is_err());
-        assert!(list(&[format!("{}/link/key", roots[0])], scope).is_err());
+        assert!(read(&listing).is_err());
+        assert!(
+            list(&[format!("{}/link/key", roots[0])], scope)
+                .files
+                .is_empty()
+        );
 
         File::create(path("root/large"))
             .unwrap()
             .set_len(1 << 40)
             .unwrap();
-        assert!(
-            list(&roots, scope)
-                .unwrap_err()
-                .to_string()
-                .contains("volume")
+        let both = list(
+            &[roots[0].clone(), path("secret").display().to_string()],
+            scope,
         );
+        assert!(both.refused[0].contains("volume"));
+        assert_eq!(read(&both).unwrap().1.concat(), b"secret");
     }
 }

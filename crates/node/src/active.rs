@@ -171,13 +171,14 @@ pub fn pending(
 }
 
 /// Checks whether a change affects a group's units. A new backing only restarts the replica daemon.
-fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config::Group) -> bool {
+pub fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config::Group) -> bool {
     let [mut running, mut wanted] = [running.clone(), wanted.clone()];
     running
         .volumes
         .iter_mut()
         .chain(&mut wanted.volumes)
         .for_each(|volume| volume.backings.clear());
+    running.sync_paths.clone_from(&wanted.sync_paths);
     running != wanted
 }
 

@@ -531,16 +531,30 @@ fn add_synced_files(
             Node::ssh(node).footprint(name, FootprintAction::List, None)?,
         );
     }
+    let is_listed = |path: &str| {
+        trees
+            .values()
+            .all(|it| places::is_below(Path::new(path), &it.roots))
+    };
     for (node, tree) in &trees {
+        notes.extend(
+            tree.refused
+                .iter()
+                .map(|it| format!("{name} on {node}: {it}")),
+        );
         let own = entries.get_mut(*node).expect("every candidate is scanned");
         own.extend(
             tree.entries
                 .clone()
                 .into_iter()
-                .filter(|it| is_chosen(&it.0)),
+                .filter(|it| is_chosen(&it.0) && is_listed(&it.0)),
         );
         for (other, theirs) in trees.iter().filter(|it| it.0 != node) {
-            own.extend(tree.missing_parents(theirs));
+            own.extend(
+                tree.missing_parents(theirs)
+                    .into_iter()
+                    .filter(|_| tree.roots == theirs.roots),
+            );
             let found: Vec<String> = Node::ssh(node).footprint(
                 name,
                 FootprintAction::Obstacles {

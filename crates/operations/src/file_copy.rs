@@ -60,6 +60,10 @@ impl FileCopy {
                 .extend(obstacles.iter().map(|it| format!("{node}: {it}")));
 
             let theirs: Tree = copy.call(node, FootprintAction::List)?;
+            for (name, side) in [(source, &tree), (node, &theirs)] {
+                copy.problems
+                    .extend(side.refused.iter().map(|it| format!("{name}: {it}")));
+            }
             let mut wanted = tree.entries.clone();
             wanted.extend(tree.missing_parents(&theirs));
             let paths = BTreeSet::from_iter(wanted.keys().chain(theirs.entries.keys()));

@@ -65,6 +65,8 @@ pub enum FootprintAction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tree {
     pub roots: Vec<String>,
+    /// Why the other configured paths are left out.
+    pub refused: Vec<String>,
     pub entries: Entries,
     /// The directories above the roots.
     pub parents: Entries,

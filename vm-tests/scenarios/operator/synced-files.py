@@ -72,7 +72,9 @@ with subtest("an edit on the standby is kept, and holds back the rest of the cha
 
 with subtest("too much data is refused"):
     alpha.succeed("truncate -s 1T /etc/shop/dump")
+    alpha.succeed("touch /etc/nginx/unrelated")
     await_degraded("keep it on a volume")
+    beta.wait_for_file("/etc/nginx/unrelated", timeout=15)
     alpha.succeed("rm /etc/shop/dump")
 
 with subtest("a takeover completes an interrupted change, and a returning node keeps its newer file"):
@@ -93,3 +95,9 @@ with subtest("a takeover completes an interrupted change, and a returning node k
     await_degraded("keeps its own /etc/shop/late")
     run(witness, "hotspare drift /etc/shop --copy-from alpha")
     await_copy()
+    alpha.succeed("sleep 15; test -e /etc/shop/late")
+
+with subtest("a switchover takes a fresh edit along"):
+    beta.wait_until_succeeds("hotspare status")
+    run(beta, "echo 5 | tee /etc/shop/{a,b}; hotspare switchover")
+    t.assertEqual(alpha.succeed("cat /run/seen"), "5\n5\n")

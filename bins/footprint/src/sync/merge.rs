@@ -37,6 +37,7 @@ pub struct Merge {
     pub copies: BTreeSet<String>,
     /// The differences that are left alone.
     pub conflicts: BTreeSet<String>,
+    pub holds_others: bool,
 }
 
 /// Compares a standby with the primary, which reports what it has `changed` since its own base.
@@ -83,7 +84,7 @@ pub fn plan(
     }
     // The primary's changes may depend on each other, as a certificate does on its key.
     if is_partial {
-        merge.copies.clear();
+        merge.holds_others = !std::mem::take(&mut merge.copies).is_empty();
     }
     merge
 }

@@ -294,7 +294,9 @@ mod tests {
 
             assert_eq!(
                 findings.warnings,
-                ["beta lacks /etc/a. If the service needs it, copy it from alpha"]
+                [
+                    "beta lacks /etc/a. If the service needs it, run on alpha: rsync -aR /etc/a beta:/"
+                ]
             );
             assert_eq!(findings.accepted.files.len(), 2);
         });
