@@ -66,6 +66,7 @@ def with_packages(log: Log, base: Path, packages: Sequence[str], earlier: Sequen
 
     if SUITE != STABLE:
         packages = [name.replace("postgresql-17", "postgresql-18") for name in packages]
+        packages += ["openssh-client"] * ("openssh-server" in packages)  # no longer its dependency
     lower = with_packages(log, base, earlier) if earlier else str(base)
     if not packages:
         return lower
