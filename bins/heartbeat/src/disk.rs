@@ -4,10 +4,12 @@
 //!  event loop --own heartbeat--> [thread: write, flush, read all slots] --DiskRound--> event loop
 //! ```
 
-use hotspare_config::Config;
+use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
+use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::say;
+use hotspare_os::paths;
 use hotspare_os::prelude::*;
 use hotspare_wire::disk::{
     BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat,
@@ -103,10 +105,17 @@ impl HeartbeatDisk {
     }
 
     /// Starts the I/O thread, which runs one round per heartbeat. Heartbeats are dropped while a round is in progress.
-    pub fn serve(self) -> (SyncSender<DiskHeartbeat>, Receiver<DiskRound>) {
+    pub fn serve(self, me: Node) -> (SyncSender<DiskHeartbeat>, Receiver<DiskRound>) {
         let (requests, pending) = sync_channel::<DiskHeartbeat>(0);
         let (answers, read) = channel(1);
         std::thread::spawn(move || {
+            // A copy's heartbeat would prove that the original has been reset (M4).
+            while MachineCheck::open(Path::new(paths::STATE), &me)
+                .difference()
+                .is_some()
+            {
+                std::thread::sleep(Duration::from_millis(200));
+            }
             while let Ok(own) = pending.recv() {
                 let began = Instant::now();
                 let mut found = self.run_round(&own).unwrap_or_else(|error| DiskRound {

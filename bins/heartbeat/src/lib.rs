@@ -189,7 +189,7 @@ impl DiskLink {
                 .ok()
         });
         Self {
-            thread: disk.map(disk::HeartbeatDisk::serve),
+            thread: disk.map(|it| it.serve(me.clone())),
             late: config.heartbeat.late,
             since: None,
             warned: false,

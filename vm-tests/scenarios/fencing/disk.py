@@ -33,6 +33,13 @@ with subtest("places are made once, and by nobody who would lose something"):
     alpha.wait_for_unit("cluster-up.service", timeout=60)
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=60)
 
+with subtest("a machine that may be a copy writes no heartbeat to the disk"):
+    record = "/var/lib/hotspare/machine"
+    witness.succeed(f"mkdir -p /var/lib/hotspare; printf 'node witness\\nboot 1\\nmac 02:00:00:00:00:01\\n' > {record}; systemctl restart hotspare-heartbeat")
+    hears(alpha, witness, "disk", "dead")
+    witness.succeed(f"rm {record}")
+    hears(alpha, witness, "disk", "alive")
+
 with subtest("the standby is cut off from everything: it is known to live, and nothing moves"):
     beta.block()
     hears(alpha, beta, "192.0.2.2", "dead")
