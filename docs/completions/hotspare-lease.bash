@@ -171,7 +171,7 @@ _hotspare__lease() {
             return 0
             ;;
         hotspare__subcmd__lease__subcmd__hold)
-            opts="-t -h --timeout --help"
+            opts="-t -h --timeout --strict --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

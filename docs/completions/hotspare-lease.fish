@@ -32,6 +32,7 @@ complete -c hotspare-lease -n "__fish_hotspare_lease_needs_command" -f -a "in-sy
 complete -c hotspare-lease -n "__fish_hotspare_lease_needs_command" -f -a "show" -d 'Show the holder and epoch of GROUP; exit with status 0 if this node holds it, otherwise 1'
 complete -c hotspare-lease -n "__fish_hotspare_lease_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c hotspare-lease -n "__fish_hotspare_lease_using_subcommand hold" -s t -l timeout -d 'Give up after this many seconds [default: wait indefinitely]' -r
+complete -c hotspare-lease -n "__fish_hotspare_lease_using_subcommand hold" -l strict -d 'Exit with status 69 instead of 0 if a switchover or a signal stops COMMAND'
 complete -c hotspare-lease -n "__fish_hotspare_lease_using_subcommand hold" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare-lease -n "__fish_hotspare_lease_using_subcommand watch" -l json -d 'Print one JSON object per line'
 complete -c hotspare-lease -n "__fish_hotspare_lease_using_subcommand watch" -s h -l help -d 'Print help'

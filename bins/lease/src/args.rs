@@ -23,6 +23,9 @@ pub enum Command {
         /// Give up after this many seconds [default: wait indefinitely].
         #[arg(long, short, value_name = "SECONDS")]
         timeout: Option<u64>,
+        /// Exit with status 69 instead of 0 if a switchover or a signal stops COMMAND.
+        #[arg(long, requires = "command")]
+        strict: bool,
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
     },

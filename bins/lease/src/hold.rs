@@ -43,7 +43,12 @@ enum HoldOutcome {
     ReleaseRequested,
 }
 
-pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit> {
+pub fn hold(
+    group: &str,
+    timeout: Option<u64>,
+    is_strict: bool,
+    command: &[String],
+) -> Result<Exit> {
     prctl::set_child_subreaper(true).context(Exit::OsErr, "cannot become a subreaper")?;
     ensure_children_are_listed(Path::new("/proc"))?;
     let signals = signals()?;
@@ -113,6 +118,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
         say_error!("warning: released {group} on request; the command was interrupted");
     }
     match outcome {
+        HoldOutcome::ReleaseRequested if is_strict => Ok(Exit::Unavailable),
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Ended(code) => std::process::exit(code),
         HoldOutcome::Lost => Err(failure!(

@@ -32,8 +32,9 @@ pub fn main() -> ExitCode {
         Command::Hold {
             group,
             timeout,
+            strict,
             command,
-        } => hold::hold(&group, timeout, &command),
+        } => hold::hold(&group, timeout, strict, &command),
         Command::Watch { group, json } => watch(&group, json),
         Command::Release { group } => release(group),
         Command::InSync {

@@ -42,3 +42,8 @@ with subtest("two waiters on one node run in turn, although a third gives up"):
     t.assertIn("timed out", beta.fail("hotspare-lease hold jobs --timeout 2 -- true"))
     alpha.succeed("systemctl stop last")
     beta.wait_until_succeeds("test -e /run/one -a -e /run/two", timeout=60)
+
+with subtest("--strict reports an interrupted job"):
+    for flag, status in (("", 0), ("--strict", 69)):
+        job = f"hotspare-lease hold jobs {flag} -- sh -c 'touch /run/began; sleep 60'"
+        t.assertEqual(alpha.execute(f"{job} & until rm /run/began; do sleep 0.2; done; kill $!; wait $!")[0], status)
