@@ -22,5 +22,6 @@ protect\t'Write-protect them again'
 timers\t'Tell systemd when the group\'s timers last ran on another node (hotspare-timers@.service)'
 await-proof\t'Wait until the stop proof after a lost lease is complete (ExecStop= of cluster-up.service)'
 demote\t'Stop the replica unit cleanly before a switchover (ExecStop= of cluster-demote.service)'
-enter\t'Start the standby role until one of the roles is active (hotspare-enter.service)'"
+enter\t'Start the standby role until one of the roles is active (hotspare-enter.service)'
+leave\t'Release the groups that need a daemon which is being stopped (its ExecStop=)'"
 complete -c hotspare-gate -s h -l help -d 'Print help (see more with \'--help\')'

@@ -2137,12 +2137,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__replace__subcmd__node)
-            opts="-h --yes --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --copy-from --yes --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --copy-from)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -2193,7 +2197,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --interface --attach --unit --database --strict --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --quorum-disk --manual-failover --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
+            opts="-h --address --interface --attach --unit --database --strict --copy-from --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --quorum-disk --manual-failover --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2216,6 +2220,10 @@ _hotspare() {
                     return 0
                     ;;
                 --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --copy-from)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

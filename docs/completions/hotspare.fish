@@ -73,6 +73,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l interface -d
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l attach -d 'Program that makes the provider deliver the addresses to the node that runs it' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 'Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the one that has data, unless they already are its replicas' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l copy-from -d 'Copy the service\'s files from this node to the other candidates, now and after each change, and align the ids' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l outage-budget -d 'Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks that pause' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l name -d 'Cluster name [default: the name of the first unit]' -r
@@ -130,6 +131,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand add-node" -l yes -d 'D
 complete -c hotspare -n "__fish_hotspare_using_subcommand add-node" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand remove-node" -l yes -d 'Do not ask for confirmation'
 complete -c hotspare -n "__fish_hotspare_using_subcommand remove-node" -s h -l help -d 'Print help'
+complete -c hotspare -n "__fish_hotspare_using_subcommand replace-node" -l copy-from -d 'Also copy the services\' files from this node, align the ids and rebuild the replicas' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand replace-node" -l yes -d 'Do not ask for confirmation'
 complete -c hotspare -n "__fish_hotspare_using_subcommand replace-node" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand dissolve" -l yes -d 'Do not ask for confirmation'
@@ -262,7 +264,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand drill" -l list -d 'Lis
 complete -c hotspare -n "__fish_hotspare_using_subcommand drill" -l json -d 'Print JSON'
 complete -c hotspare -n "__fish_hotspare_using_subcommand drill" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l group -d 'Only this group [default: all]' -r -f -a "(hotspare names groups 2>/dev/null)"
-complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l copy-from -d 'Make each PATH on the other candidates match that of NODE, and keep backups' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l copy-from -d 'Make the files on the other candidates match those of NODE, and keep backups' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l every -d 'Compare the files at this interval and publish the results (hotspare-footprint.service)' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l accept -d 'Accept the differences until a file changes again. Unreplicated data is accepted only if PATH names it'
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l dry-run -d 'Show the plan without changing anything'

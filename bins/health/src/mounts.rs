@@ -6,6 +6,7 @@ use hotspare_ipc::health::Finding;
 use hotspare_node::node;
 use hotspare_units::mounts::with_devices;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 /// Names the groups that have mounts, as configured or as they run.
 pub fn owners(groups: &[Group]) -> Vec<String> {
@@ -37,6 +38,19 @@ pub fn sample(groups: &[&Group], owners: &BTreeSet<String>) -> Vec<Finding> {
     let mut found = Vec::new();
     for group in node::as_generated(groups.iter().copied()) {
         for (mount, device) in with_devices(&group) {
+            let unmerged = format!("{}.unmerged", mount.mount_point);
+            if !group
+                .mounts()
+                .any(|it| Path::new(&unmerged).starts_with(&it.mount_point))
+                && Path::new(&unmerged).exists()
+            {
+                let next = "copy what you need from it to the volume, then delete it";
+                found.push(Finding::warn(
+                    &unmerged,
+                    "it has writes that the volume lacks",
+                    next,
+                ));
+            }
             if let Some(text) = table.find_foreign(&mount.mount_point, &device) {
                 let next = "save any data on the other file system, unmount it, and remove its \
                     fstab entry or unit";

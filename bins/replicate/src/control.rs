@@ -26,6 +26,8 @@ pub enum EngineRequest {
     Serve,
     /// Compares all replicas. Answered on completion.
     Verify,
+    /// Sends a snapshot to the caller's socket `VOLUME.backup`. Answered at the start, and again after a failure.
+    Backup,
     /// Deletes the saved versions, and lets a resync continue without saving.
     Discard,
     /// Grows the volume to the capacity of the smallest replica. Answered on completion or failure.
@@ -53,6 +55,9 @@ pub enum EngineReply {
         missed: Vec<String>,
     },
     Resized {
+        bytes: u64,
+    },
+    Sending {
         bytes: u64,
     },
     Stalled,

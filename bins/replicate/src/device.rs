@@ -337,6 +337,7 @@ impl DeviceServer {
                 }
                 EngineReply::Verified { .. }
                 | EngineReply::Resized { .. }
+                | EngineReply::Sending { .. }
                 | EngineReply::Stalled
                 | EngineReply::Discarded => {}
             }

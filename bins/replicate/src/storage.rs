@@ -7,6 +7,7 @@ pub mod disk;
 pub mod latency;
 pub mod open;
 pub mod saved;
+pub mod snapshot;
 pub mod udev;
 
 use hotspare_config::{BackingConfig, Group, Node, Volume};

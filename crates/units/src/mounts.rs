@@ -113,6 +113,9 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     .stop_timeout(10);
 
     let root = if is_device { INDIRECT_ROOT } else { "" };
+    // XFS would refuse the volume while a backup of it is mounted.
+    let ignores_uuid = (source.replicated && mount.kind == "xfs").then_some("nouuid");
+    let options = Vec::from_iter(mount.options.as_deref().into_iter().chain(ignores_uuid));
     let path = value(source.path);
     let file = new_unit(
         "Mounted on the primary before the services start",
@@ -127,7 +130,10 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     .set("What", format!("{root}{path}"))
     .set("Where", place)
     .set("Type", value(&mount.kind))
-    .each("Options", mount.options.as_deref().map(value))
+    .each(
+        "Options",
+        (!options.is_empty()).then(|| value(&options.join(","))),
+    )
     // A busy mount must not block a switchover. The volume service flushes it and then rejects further writes.
     .each("LazyUnmount", source.replicated.then_some("yes"))
     .set("TimeoutSec", 60);

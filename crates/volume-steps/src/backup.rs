@@ -1,24 +1,23 @@
-//! `hotspare volume backup`: copies a standby's replica while its daemon waits.
+//! `hotspare volume backup`: stores the snapshot that the local replication daemon sends.
 
 use super::context::LocalVolume;
-use super::{disk, image, probe, service};
-use hotspare_backing::backing::Backing;
+use super::{disk, image, probe};
 use hotspare_backing::offline;
-use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::say_error;
-use hotspare_ipc::{Client, ControlRequest};
+use hotspare_ipc::{Client, status::volume};
 use hotspare_node::{active, control, edit};
-use hotspare_os::prelude::*;
-use hotspare_os::wait;
+use hotspare_os::{files, prelude::*};
 use hotspare_ui::progress::ProgressBar;
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use std::io::{self, IsTerminal, Write};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use serde_json::{Value, json};
+use std::io::{self, Error, IsTerminal, Read, Write};
 use std::os::unix::fs::FileExt;
+use std::os::unix::net::UnixListener;
 use std::path::Path;
-use std::time::Duration;
 
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Writing back more than this at once would stall a replica on the same disk.
+const SYNC_BYTES: u64 = 8 << 20;
 
 /// Writes an image of volume `name` to the file `to`, or for `-` to standard output.
 pub fn run(name: &str, to: &str) -> Result<Exit> {
@@ -32,31 +31,14 @@ pub fn run(name: &str, to: &str) -> Result<Exit> {
         .and_then(|()| copy(local, to))
         .map_err(|failure| failure.prefix(format!("cannot back up volume {name}")))?;
 
-    let me = &local.node;
-    say_error!("hotspare: the backup is complete; waiting for {me} to catch up");
-    let has_caught_up = || {
-        control::group_status(&local.group.name).is_some_and(|it| it.holder.as_ref() == Some(me))
-            || ensure_in_sync(local).is_ok()
-    };
-    if !wait::until(CATCH_UP_TIMEOUT, 500, has_caught_up) {
-        say_error!("hotspare: {me} is not in sync yet; see `hotspare status`");
-    }
     Ok(Exit::Done)
 }
 
-/// Fails unless the local replica follows a primary on another node.
+/// Fails unless the local replica is the primary or follows it.
 fn ensure_in_sync(local: &LocalVolume) -> Result {
     let me = &local.node;
     let name = &local.volume.name;
     let group = control::group_status(&local.group.name).unwrap_or_default();
-    ensure!(
-        group.holder.as_ref() != Some(me),
-        No,
-        "{me} is its primary",
-        help =
-            "Run this on a standby, or: ssh STANDBY hotspare volume backup {name} --to - > IMAGE"
-    );
-
     let replica = control::volume_status(name)?;
     let is_connected = replica
         .copies
@@ -64,7 +46,7 @@ fn ensure_in_sync(local: &LocalVolume) -> Result {
         .any(|peer| peer.connected && group.holder.as_ref() == Some(&peer.node));
     let is_current = group.copies.contains(me) || local.volume.asynchronous.nodes.contains(me);
     ensure!(
-        replica.whole && is_connected && is_current,
+        replica.whole && (is_connected || group.holder.as_ref() == Some(me)) && is_current,
         TempFail,
         "{me} is not in sync with a primary",
         help = "For the reason, run: hotspare status"
@@ -110,38 +92,9 @@ fn check_target(local: &LocalVolume, to: &str) -> Result {
     disk::ensure_free_space(to, disk::allocated(backing)?.saturating_sub(leftover))
 }
 
-/// The kernel releases everything that this holds, so replication continues even if the command is killed.
 fn copy(local: &LocalVolume, to: &str) -> Result {
-    let name = &local.volume.name;
-    let group = &local.group.name;
-    say_error!(
-        "hotspare: until it has caught up after the backup, {} gets no new writes and cannot take over group {group}",
-        local.node
-    );
-    let report = ControlRequest::Reasons {
-        group: group.clone(),
-        reasons: vec![Reason::new(
-            Cause::ResourceInUse,
-            format!("a backup of volume {name} is running"),
-        )],
-    };
-    let _reporter = Client::leased().and_then(|mut client| client.call(&report).map(|_| client));
-    ensure_in_sync(local)?; // It may have taken over before that report.
-
-    let _hold = local.hold_replica()?;
-    service::control_replicas("restart", [name])?;
-    let backing = &Backing::open(local.place()?)?;
-    ensure!(
-        backing
-            .superblock()
-            .reading(backing.path())?
-            .is_ok_and(|(_, it)| it.consistent),
-        TempFail,
-        "the replica is resyncing, or its disk has grown; try again"
-    );
-
     if to == "-" {
-        return read_chunks(backing, |chunk, _| io::stdout().write_all(chunk))
+        return read_chunks(local, |chunk, _| io::stdout().write_all(chunk))
             .and_then(|()| io::stdout().flush())
             .context(Exit::IoErr, "the output is incomplete");
     }
@@ -153,8 +106,13 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
         .and_then(|()| SignalFd::with_flags(&stop, SfdFlags::SFD_NONBLOCK))
         .context(Exit::OsErr, "cannot handle signals")?;
     let result = image::create(local, to, |file, _| {
-        read_chunks(backing, |chunk, offset| match signals.read_signal()? {
+        read_chunks(local, |chunk, offset| match signals.read_signal()? {
             Some(_) => Err(io::ErrorKind::Interrupted.into()),
+            None if offset.is_multiple_of(SYNC_BYTES)
+                && let Err(error) = file.sync_data() =>
+            {
+                Err(error)
+            }
             None if zeros.starts_with(chunk) => Ok(()),
             None => file.write_all_at(chunk, offset),
         })
@@ -163,15 +121,51 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
     result
 }
 
-fn read_chunks(backing: &Backing, write: impl Fn(&[u8], u64) -> io::Result<()>) -> io::Result<()> {
-    let source = std::fs::File::open(backing.path())?;
+/// Returns the size of the snapshot, or why the daemon does not send it.
+fn read_reply(daemon: &mut Client) -> io::Result<u64> {
+    let line = daemon
+        .line()
+        .map_err(|_| Error::other("the replication daemon has stopped; try again"))?;
+    let reply: Value = serde_json::from_str(&line)?;
+    reply["bytes"]
+        .as_u64()
+        .ok_or_else(|| Error::other(reply["reason"].as_str().unwrap_or(&line)))
+}
+
+/// The snapshot ends with the connection, so a killed command leaves nothing behind.
+fn read_chunks(
+    local: &LocalVolume,
+    write: impl Fn(&[u8], u64) -> io::Result<()>,
+) -> io::Result<()> {
+    let control = volume::path(&local.volume.name);
+    let socket = control.with_extension("backup");
+    files::remove(&socket)?;
+    let listener = UnixListener::bind(&socket)?;
+    let mut daemon = Client::connect(&control, "hotspare-replicate").map_err(Error::other)?;
+    daemon
+        .send(&json!({"op": "backup"}))
+        .map_err(Error::other)?;
+    let total = read_reply(&mut daemon)?;
+    let (mut source, _) = listener.accept()?;
+    files::remove(&socket)?;
+    if getsockopt(&source, PeerCredentials)?.uid() != 0 {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    if total != probe::capacity(local.backing()?)? {
+        return Err(Error::other(
+            "its disk has been enlarged; run `hotspare volume grow` first",
+        ));
+    }
+
     let mut bar = ProgressBar::new("copying the replica");
     let mut chunk = vec![0; image::CHUNK];
-    for offset in (0..backing.total).step_by(image::CHUNK) {
-        chunk.truncate(usize::try_from(backing.total - offset).unwrap_or(usize::MAX));
-        source.read_exact_at(&mut chunk, offset)?;
+    for offset in (0..total).step_by(image::CHUNK) {
+        chunk.truncate(usize::try_from(total - offset).unwrap_or(usize::MAX));
+        source
+            .read_exact(&mut chunk)
+            .map_err(|error| read_reply(&mut daemon).err().unwrap_or(error))?;
         write(&chunk, offset)?;
-        bar.set(100 * (offset + chunk.len() as u64) / backing.total);
+        bar.set(100 * (offset + chunk.len() as u64) / total);
     }
     Ok(())
 }

@@ -196,14 +196,11 @@ pub fn create(
             .mode(0o600)
             .open(&partial)?;
         file.set_len(size)?;
+        let metadata = metadata.as_ref().map(fs::read).transpose()?; // a running replica changes it
         fill(&file, &partial)?;
         file.sync_all()?;
-        if let Some(file) = metadata {
-            atomic_file::write(
-                format!("{image}.metadata").as_ref(),
-                &fs::read(file)?,
-                0o600,
-            )?;
+        if let Some(bytes) = metadata {
+            atomic_file::write(format!("{image}.metadata").as_ref(), &bytes, 0o600)?;
         }
         fs::rename(&partial, image)?;
         File::open(directory)?.sync_all()

@@ -1,7 +1,8 @@
-# A backup is consistent whatever restarts replication, and a restore or repair that a reboot interrupts is shown and recovers.
+# A backup is consistent and keeps the protection, and a restore or repair that a reboot interrupts is shown and recovers.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
 from data_site import BACKING, DATA, SETUP, DataSite, refuse, run
+from fixtures.hiccups import undisturbed
 
 BACKUP = "hotspare volume backup data --to"
 RESTORE = "hotspare volume restore data --yes --from /root/stream"
@@ -21,19 +22,24 @@ def wait_until_ok():
 def start_stalled_backup():
     """Starts a backup whose reader stops after the first block, until /run/go exists."""
     reader = "head -c 4096; until [ -e /run/go ]; do sleep 0.2; done; cat"
-    beta.succeed(f"rm -f /root/stream; systemd-run -q --collect --unit=backup sh -c '{BACKUP} - | ({reader}) > /root/stream'")
+    beta.succeed(f"rm -f /root/stream /run/go; systemd-run -q --collect --unit=backup sh -c '({BACKUP} - || echo failed >&2) 2> /run/error | ({reader}) > /root/stream'")
     beta.wait_until_succeeds("test -s /root/stream", timeout=20)
+
+
+def finish_backup():
+    beta.succeed("touch /run/go")
+    beta.wait_until_fails("systemctl is-active backup", timeout=60)
+    return beta.succeed("cat /run/error")
 
 
 with subtest("a backup replaces only an earlier backup"):
     wait_until_ok()
-    refuse(alpha, f"{BACKUP} /root/image", "on a standby")
     for path in (BACKING, "/usr/local/lib/app", "/root"):
         refuse(beta, f"{BACKUP} {path}", "is not a backup")
     refuse(beta, f"{BACKUP} /missing/image", "does not exist")
     refuse(beta, f"{BACKUP} {DATA}/image", "would hide")
     for _ in range(2):
-        t.assertIn("cannot take over", run(beta, f"{BACKUP} /root/image"))
+        run(beta, f"{BACKUP} /root/image")
     beta.succeed("hotspare volume restore data --dry-run --from /root/image", "test $(du -m /root/image | cut -f1) -lt 20")
     refuse(beta, f"({BACKUP} - > /dev/full)", "incomplete")
 
@@ -46,20 +52,37 @@ with subtest("a stopped backup leaves no partial image"):
 with subtest("replication continues when a backup is killed"):
     wait_until_ok()
     start_stalled_backup()
-    alpha.wait_until_succeeds("(hotspare status || true) | grep 'a backup of volume data is running'", timeout=15)
-    t.assertNotIn("unusable", status(beta))
     beta.succeed("systemctl kill --signal=KILL backup")
-    wait_until_ok()
+    beta.wait_until_fails("ls -l /proc/$(systemctl show -P MainPID hotspare-replicate@data)/fd | grep snapshot", timeout=10)
 
-with subtest("a restart of replication does not tear the image"):
+with subtest("a restart of replication or a lack of space fails only the backup"):
     start_stalled_backup()
-    frozen = beta.succeed(f"cksum < {BACKING}")
-    beta.succeed("systemctl restart hotspare-replicate@data", "hotspare apply")
-    alpha.succeed(f"touch {DATA}/newer")
+    state = "/var/lib/hotspare-replicate"
+    beta.succeed(
+        f"systemctl stop hotspare-replicate@data; cp -a {state} /run/state; mount -t tmpfs -o size=8M none {state}",
+        f"cp -a /run/state/. {state}; systemctl start hotspare-replicate@data",
+    )
+    t.assertRegex(finish_backup(), "(?s)has stopped.*failed")
+    wait_until_ok()
+    with undisturbed(alpha, beta, "app"):
+        start_stalled_backup()
+        site.assert_intact()
+        t.assertRegex(finish_backup(), "(?s)out of space.*failed")
+    beta.succeed(f"mount -o remount,size=1G {state}")
+
+with subtest("the standby stays OK, is verified and takes over during a backup"):
+    start_stalled_backup()
+    alpha.succeed(f"touch {DATA}/newer; sync -f {DATA}; sleep 4", "hotspare status", "hotspare volume verify data")
+    alpha.crash()
+    beta.wait_for_unit("app.service", timeout=60)
+    t.assertNotIn("failed", finish_backup())
+    run(beta, f"{BACKUP} /root/image")  # on a primary that is alone
+    for image in ("image", "stream"):
+        beta.succeed(f"cp /root/{image} /root/check; e2fsck -pE journal_only /root/check; e2fsck -fn /root/check")
+    alpha.start()
     site.assert_intact()
-    beta.succeed("touch /run/go")
-    beta.wait_until_fails("systemctl is-active backup", timeout=60)
-    t.assertEqual(beta.succeed("cksum < /root/stream"), frozen)
+    wait_until_ok()
+    run(beta, "hotspare switchover")
 
 with subtest("the only in-sync node loses power after a restore has overwritten its replica"):
     wait_until_ok()

@@ -1,12 +1,32 @@
 //! Handles requests from the control socket.
 
 use super::{Engine, Promotion, ReplySender};
-use crate::control::{EngineReply, EngineRequest};
+use crate::control::{EngineReply, EngineRequest, runtime_file};
+use hotspare_backing::length;
 use hotspare_ipc::page::LeaseWatch;
 use hotspare_volume::Input;
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 impl Engine {
+    fn start_backup(&mut self, answer: ReplySender<EngineReply>) -> std::io::Result<()> {
+        let snapshot = self
+            .disk
+            .begin_snapshot(&length::directory().join(format!("{}.snapshot", self.name)))?;
+        let socket = runtime_file(&self.name, "backup");
+        let bytes = self.disk.backing().total;
+        let send = move || {
+            let result = UnixStream::connect(socket).and_then(|mut stream| {
+                let _ = answer.try_send(EngineReply::Sending { bytes });
+                snapshot.send(&mut stream)
+            });
+            if let Err(error) = result {
+                let _ = answer.try_send(EngineReply::refused(error));
+            }
+        };
+        crate::threads::spawn("backup", send).map(drop)
+    }
+
     pub(super) fn on_request(
         &mut self,
         caller: u64,
@@ -22,6 +42,14 @@ impl Engine {
             EngineRequest::Verify if self.volume.status().serving => {
                 self.verifiers.push(answer);
                 self.handle(Input::Verify);
+            }
+            EngineRequest::Backup if !self.volume.status().consistent => {
+                refuse("the replica is resyncing; try again")
+            }
+            EngineRequest::Backup => {
+                if let Err(error) = self.start_backup(answer.clone()) {
+                    refuse(&error.to_string());
+                }
             }
             EngineRequest::Resize if !self.resizers.is_empty() => {
                 refuse("a resize is already in progress")

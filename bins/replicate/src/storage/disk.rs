@@ -4,6 +4,7 @@
 use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
 use crate::storage::saved::SavedVersions;
+use crate::storage::snapshot::Snapshot;
 use crate::threads;
 use blake2::{Blake2s256, Digest};
 use hotspare_backing::backing::Backing;
@@ -11,10 +12,10 @@ use hotspare_backing::buffer::Shared;
 use hotspare_backing::job::Job;
 use hotspare_backing::ring::{Outcome, Ring};
 use hotspare_volume::geometry::BLOCK;
-use hotspare_volume::{HOLE, WriteKind};
+use hotspare_volume::{HOLE, Range, WriteKind};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 /// Size of the thread pool without and with io_uring.
@@ -23,11 +24,21 @@ const THREADS_WITH_RING: usize = 3;
 /// The ring's token in [`Poll::wait`].
 pub const RING: u64 = 1;
 
+/// A job for the threads.
+struct Task {
+    id: u64,
+    job: Job,
+    /// What a backup needs before the job runs, and since when the job has waited.
+    preserve: Option<(Weak<Snapshot>, Range, Instant)>,
+}
+
 /// The I/O dispatcher of a backing.
 pub struct Disk {
     backing: Arc<Backing>,
     pub saved: Arc<Mutex<SavedVersions>>,
-    jobs: Sender<(u64, Job)>,
+    /// The backup's thread owns it.
+    snapshot: Weak<Snapshot>,
+    jobs: Sender<Task>,
     ring: Option<Ring>,
     /// Jobs that do not block, and run when completions are collected.
     inline: Vec<(u64, Job)>,
@@ -75,6 +86,7 @@ impl Disk {
         Ok(Disk {
             backing,
             saved,
+            snapshot: Weak::new(),
             jobs: queue,
             ring,
             inline: Vec::new(),
@@ -86,6 +98,16 @@ impl Disk {
 
     pub fn backing(&self) -> &Backing {
         &self.backing
+    }
+
+    /// Begins a snapshot. Like a power failure, it may have any part of the writes that are in progress.
+    pub fn begin_snapshot(&mut self, path: &std::path::Path) -> io::Result<Arc<Snapshot>> {
+        if self.snapshot.strong_count() > 0 {
+            return Err(io::Error::other("another backup is running"));
+        }
+        let snapshot = Arc::new(Snapshot::create(self.backing.clone(), path)?);
+        self.snapshot = Arc::downgrade(&snapshot);
+        Ok(snapshot)
     }
 
     /// Returns whether the backing supports discard.
@@ -102,10 +124,22 @@ impl Disk {
         if self.stalled.is_some() {
             return self.waiting.push((id, job));
         }
+        let written = match &job {
+            Job::Meta { at, bytes } if self.backing.external().is_none() => Some(Range {
+                at: self.backing.capacity + at,
+                len: bytes.len() as u64,
+            }),
+            _ => job.written(),
+        };
+        let preserve = written
+            .filter(|range| self.snapshot.upgrade().is_some_and(|it| it.needs(*range)))
+            .map(|range| (self.snapshot.clone(), range, Instant::now()));
+
         // Saving blocks, so it is left to the threads.
-        let is_plain = job
-            .written()
-            .is_none_or(|range| self.saved.try_lock().is_ok_and(|saved| !saved.needs(range)));
+        let is_plain = preserve.is_none()
+            && job
+                .written()
+                .is_none_or(|range| self.saved.try_lock().is_ok_and(|saved| !saved.needs(range)));
         // tmpfs does not block, so run the job inline.
         if is_plain
             && self.backing.disk().in_memory
@@ -127,7 +161,7 @@ impl Disk {
         };
         if let Some(job) = left {
             self.jobs
-                .send((id, job))
+                .send(Task { id, job, preserve })
                 .expect("the disk's threads live as long as this program");
         }
     }
@@ -172,7 +206,11 @@ impl Disk {
                 Outcome::Done(done) => events.push(completion(&self.backing, id, done)),
                 Outcome::Retry(job) => {
                     self.jobs
-                        .send((id, job))
+                        .send(Task {
+                            id,
+                            job,
+                            preserve: None,
+                        })
                         .expect("the disk's threads live as long as this program");
                 }
             }
@@ -182,14 +220,21 @@ impl Disk {
 }
 
 fn run_worker(
-    jobs: &Mutex<Receiver<(u64, Job)>>,
+    jobs: &Mutex<Receiver<Task>>,
     backing: &Backing,
     saved: &Mutex<SavedVersions>,
     sender: &EventSender<EngineEvent>,
 ) {
     loop {
         let next = threads::lock(jobs).recv();
-        let Ok((id, job)) = next else { return };
+        let Ok(Task { id, job, preserve }) = next else {
+            return;
+        };
+        if let Some((snapshot, range, queued)) = preserve
+            && let Some(snapshot) = snapshot.upgrade()
+        {
+            snapshot.preserve(range, queued);
+        }
         if let Some(range) = job.written() {
             threads::lock(saved).save_later(backing, range);
         }

@@ -43,7 +43,7 @@ pub enum VolumeCommand {
     },
     /// Write a crash-consistent image of a running volume.
     ///
-    /// Run it on an in-sync standby. That node cannot take over until it has caught up afterwards.
+    /// Run it on an in-sync standby or on the primary. It reads a snapshot, so replication and failover continue.
     Backup {
         /// Name of the volume.
         volume: String,
