@@ -15,7 +15,7 @@ BALANCED = "SELECT sum(delta) = (SELECT sum(abalance) FROM pgbench_accounts) FRO
 
 def pgbench():
     """Returns the rate, and the longest transaction in milliseconds."""
-    output = alpha.succeed("cd $(mktemp -d); pgbench -U postgres -nl -c 4 -T 10; cut -d' ' -f3 * | sort -n | tail -n 1")
+    output = alpha.succeed("cd $(mktemp -d); pgbench -U postgres -nl -c 4 -T 10 postgres; cut -d' ' -f3 * | sort -n | tail -n 1")
     return float(re.search(r"tps = ([\d.]+)", output)[1]), int(output.split()[-1]) / 1000
 
 
@@ -29,7 +29,8 @@ with tempfile.TemporaryDirectory(dir=LAB) as one, tempfile.TemporaryDirectory(di
     for node in (alpha, beta):
         node.copy_text("/etc/systemd/system/app.service", UNIT)
         node.succeed("systemctl daemon-reload; systemctl stop app postgresql@17-main")
-    alpha.succeed(f"chown postgres {DATA}; runuser -u postgres {PROGRAMS}/initdb {DATA}/db; systemctl start app; pgbench -U postgres -qi -s 20")
+    alpha.succeed(f"chown postgres {DATA}; runuser -u postgres {PROGRAMS}/initdb {DATA}/db; systemctl start app")
+    alpha.succeed("pgbench -U postgres -qi -s 20 postgres")
     run(alpha, f"{SETUP} --data {DATA} --size 10G")
     pgbench()  # warms the caches
 
