@@ -199,7 +199,10 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
         outcome = hotspare_node::edit::remove_node_lines(block, |node| node != kept);
         for volume in block.iter_mut().filter(|line| line.is("volume")) {
             volume.ensure_children().nodes_mut().retain(|line| {
-                line.property("node").is_none_or(|it| it == kept) && !line.is("asynchronous")
+                line.property("node")
+                    .or(line.property("for"))
+                    .is_none_or(|it| it == kept)
+                    && !line.is("asynchronous")
             });
         }
         for candidates in block.iter_mut().filter(|node| node.is("candidates")) {
