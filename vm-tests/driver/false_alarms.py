@@ -26,7 +26,7 @@ def alarms(node: Nspawn) -> list[str]:
     for cluster in status if isinstance(status, list) else [status]:
         for finding in (it for answer in cluster["answers"] for it in answer["findings"]):
             is_about_host = finding["reported"] in HOST_CAUSES or any(f"{it}: " in finding["text"] for it in HOST_SUBJECTS)
-            found += [] if is_about_host else [finding["text"]]
+            found += [] if is_about_host else ["; ".join([finding["text"], *finding["reasons"]])]
     return [f"{node.name}: {text}" for text in found]
 
 

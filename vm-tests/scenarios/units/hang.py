@@ -35,8 +35,8 @@ FAILOVER = 'on-hang "failover";'
 NEVER = float("inf")
 
 
-def service(mode, port):
-    return {"service": f"[Service]\nExecStart=python3 /srv/server.py {mode} {port}\nTimeoutStopSec=1h"}
+def service(mode, port, settings=""):
+    return {"service": f"[Service]\nExecStart=python3 /srv/server.py {mode} {port}\nTimeoutStopSec=1h\n{settings}"}
 
 
 def activated(mode, port):
@@ -53,7 +53,8 @@ for node in NODES:
     shutil.copy(node.root / "usr/bin/true", node.root / "srv/check")
 add_group(NODES, "deadlock", service("stuck", 8001), FAILOVER)
 add_group(NODES, "activated", activated("stuck", 8002), FAILOVER)
-add_group(NODES, "datagram", service("udp", 8003), FAILOVER)
+# Within its start timeout, a UDP server that does not read may still be loading.
+add_group(NODES, "datagram", service("udp", 8003, "TimeoutStartSec=2s"), FAILOVER)
 add_group(NODES, "existing", service("stuck", 8004))
 add_group(NODES, "saturated", service("slow", 8005), FAILOVER)
 add_group(NODES, "late", activated("late", 8006), FAILOVER)

@@ -61,8 +61,8 @@ with subtest("it loses its power, and gets what differs and not everything"):
     beta.succeed("hotspare-replicate verify data")
 
 with subtest("it becomes larger"):
-    for node, more in ((alpha, "8M"), (beta, "16M")):
-        node.succeed(f"systemctl stop hotspare-replicate@data; truncate -s +{more} {IMAGE}; systemctl start hotspare-replicate@data")
+    alpha.succeed(f"systemctl stop hotspare-replicate@data; truncate -s +8M {IMAGE}; systemctl start hotspare-replicate@data")
+    beta.succeed(f"truncate -s +16M {IMAGE}; systemctl restart hotspare-replicate@data")  # a stop would hand the group over
     wait_equal(beta, alpha)
     beta.wait_until_succeeds("hotspare-replicate resize data")
     alpha.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e '.bytes == {72 << 20}'")
