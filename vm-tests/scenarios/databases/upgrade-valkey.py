@@ -7,7 +7,7 @@ from databases.replicated_valkey import Valkey
 from fixtures.upgrade import RollingUpgrade
 
 KEY = "cat /etc/hotspare/node.key"
-cluster = RollingUpgrade("0.4.0", alpha, beta, witness)
+cluster = RollingUpgrade(globals().get("RELEASE", "0.4.0"), alpha, beta, witness)
 db = Valkey([alpha, beta, witness], client)
 
 
@@ -19,7 +19,7 @@ def wait_for_json(node, condition):
     node.wait_until_succeeds(f"(hotspare status --json || true) | jq -e '.groups[0] | {condition}'")
 
 
-with subtest("0.4.0 sets up replication and pins the primary"):
+with subtest("the release sets up replication and pins the primary"):
     db.create(alpha)
     db.set_up("--outage-budget 6s", 'hold-down "1s"; boot-grace "2s"')
     for node in db.candidates:
@@ -28,7 +28,7 @@ with subtest("0.4.0 sets up replication and pins the primary"):
     t.assertIn("default is pinned to alpha", beta.succeed("hotspare pause --pin"))
     before = lease_term()
 
-with subtest("the majority is upgraded while the primary is isolated, and keeps the promise that 0.4.0 stored"):
+with subtest("the majority is upgraded while the primary is isolated, and keeps the promise that the release stored"):
     alpha.block()
     cluster.upgrade(witness)
     cluster.upgrade(beta)

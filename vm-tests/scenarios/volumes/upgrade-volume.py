@@ -7,7 +7,7 @@ from fixtures.upgrade import RollingUpgrade
 from volumes import wait_equal
 
 INVOCATION = "systemctl show -P InvocationID app"
-cluster = RollingUpgrade("0.4.0", alpha, beta, witness)
+cluster = RollingUpgrade(globals().get("RELEASE", "0.4.0"), alpha, beta, witness)
 site = DataSite(alpha, beta, witness)
 
 
@@ -17,7 +17,7 @@ def expect_protected(primary, standby):
     t.assertIs(site.assert_intact(), primary)
 
 
-with subtest("0.4.0 moves the data to a volume"):
+with subtest("the release moves the data to a volume"):
     run(witness, f"{SETUP} --data {DATA} --size 40M")
     expect_protected(alpha, beta)
     invocation = alpha.succeed(INVOCATION)
@@ -33,11 +33,11 @@ with subtest("the standby is upgraded, and either version changes the other's co
     expect_protected(alpha, beta)
     t.assertEqual(alpha.succeed(INVOCATION), invocation)
 
-with subtest("the new version replaces the disk of 0.4.0, and resyncs it"):
+with subtest("the new version replaces the disk of the release, and resyncs it"):
     run(beta, "hotspare volume replace-disk data alpha --disk /var/lib/other.img")
     expect_protected(beta, alpha)
 
-with subtest("0.4.0 replaces the disk of the new version, and resyncs it"):
+with subtest("the release replaces the disk of the new version, and resyncs it"):
     run(witness, "hotspare volume replace-disk data beta --disk /var/lib/other.img")
     expect_protected(alpha, beta)
 
@@ -47,7 +47,7 @@ with subtest("the primary is upgraded while its service writes"):
     expect_protected(alpha, beta)
     t.assertEqual(alpha.succeed(INVOCATION), invocation)
 
-with subtest("0.4.0 rehearses a takeover and removes the volume"):
+with subtest("the release rehearses a takeover and removes the volume"):
     run(witness, "hotspare rehearse")
     expect_protected(alpha, beta)
     run(witness, "hotspare volume remove data")
