@@ -5,7 +5,7 @@ use hotspare_core::quorum_disk::Sector;
 use hotspare_core::{Epoch, GroupId, NodeId};
 use hotspare_ipc::replica::Inspection;
 use hotspare_ipc::{ControlReply, moves, pin_file};
-use hotspare_protocol::footprint::{Entries, Footprint};
+use hotspare_protocol::footprint::{Entries, Footprint, Preview};
 use hotspare_protocol::volume::{DataFacts, DiskFacts, VolumeState};
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_volume::layout;
@@ -118,6 +118,7 @@ fn replies_and_their_payloads_are_unchanged() {
             match path.file_stem().unwrap().to_str().unwrap() {
                 "database" => assert_same_values::<Inspection>(&text),
                 "footprint-describe" => assert_same_values::<Footprint>(&text),
+                "footprint-preview" => assert_same_values::<Preview>(&text),
                 "footprint-scan" => assert_same_values::<Entries>(&text),
                 "status" => assert_same_values::<ControlReply>(&text),
                 "volume-inspect-data" => assert_same_values::<DataFacts>(&text),
