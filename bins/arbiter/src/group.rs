@@ -94,7 +94,20 @@ impl GroupVoter {
         list_confirmed: bool,
     ) -> Result<GroupVoter> {
         let owner = hotspare_voter_store::store::owner(&me.name, &config.cluster);
-        let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
+        let mut store = RegisterFile::open(state, &group.name, &owner);
+        if let Err(RegisterError::Damaged { path, what }) = &store
+            && config.voter_ids().len() > 2
+        {
+            let aside = path.with_extension("corrupt");
+            std::fs::rename(path, &aside).writing(&aside)?;
+            tracing::error!(
+                "{}: recovering from the other voters, because {} is corrupt: {what}",
+                group.name,
+                aside.display()
+            );
+            store = RegisterFile::open(state, &group.name, &owner);
+        }
+        let store = store.map_err(store_failure)?;
         let setup = voter_setup(config, group, me.id, &me.name);
         let volatile = VolatileStore::new(
             run.join(format!("{}.json", group.name)),
@@ -242,7 +255,7 @@ impl GroupVoter {
         self.effects.push_write(self.store.prepare_write(stored));
     }
 
-    /// Persists a step of a change of the voters.
+    /// Persists what this voter has learned after a boot or in a change of the voters.
     pub fn persist_membership(&mut self, now: Timestamp, register: Register) {
         let is_new_phase = self.store.stored.voters != Some(self.membership.digest());
         self.persist(now, register);
@@ -253,10 +266,9 @@ impl GroupVoter {
                     self.group.name
                 )
             }
-            Phase::New => tracing::info!(
-                "{}: copied the state of the previous voters",
-                self.group.name
-            ),
+            Phase::New => {
+                tracing::info!("{}: copied the state of the other voters", self.group.name)
+            }
             Phase::Old | Phase::Sealed => {}
         }
     }
@@ -385,6 +397,28 @@ mod tests {
             .unwrap()
             .remove(&group.id)
             .unwrap()
+    }
+
+    #[test]
+    fn a_corrupt_register_is_recovered_only_with_two_other_voters() {
+        for (text, recovers) in [
+            (include_str!("../../../kdl-examples/three-node.kdl"), true),
+            (include_str!("../../../kdl-examples/two-nodes.kdl"), false),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let state = directory.path();
+            let config = Config::parse("cluster.kdl", text).unwrap();
+            let open = || GroupVoter::open_all(&config, &config.nodes[0], state, state, 1);
+            open().unwrap();
+            let path = hotspare_voter_store::store::path(state, &config.groups[0].name);
+            let length = std::fs::read(&path).unwrap().len();
+            std::fs::write(&path, vec![7; length]).unwrap();
+
+            let is_joining = open()
+                .is_ok_and(|all| matches!(all[&config.groups[0].id].state, VoterState::Joining(_)));
+            assert_eq!(is_joining, recovers);
+            assert_eq!(path.with_extension("corrupt").exists(), recovers);
+        }
     }
 
     #[test]

@@ -160,6 +160,8 @@ causes! {
     Footprint = 60 => Warning,
     /// A replica had data that the primary lacks, and no operator has acknowledged that.
     Diverged = 75 => Warning,
+    /// A unit would start work that the gate cannot stop.
+    Escapes = 76 => Ineligible,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,

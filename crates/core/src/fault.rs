@@ -141,6 +141,10 @@ pub enum Fault {
     DropForgotten,
     /// P13: a solo holder's voter does not recover the other in-sync replicas.
     SoloSetRecovered,
+    /// P14: a candidate without the promise learns it from the registers.
+    PinMarkIgnored,
+    /// V13: a voter merges its peers' registers after a boot.
+    NoCatchUp,
     /// D1: writes also wait for sets that may have been chosen.
     OnlyChosenCounts,
     /// D3: writes wait for a replica until the voters have dropped it.

@@ -27,6 +27,7 @@
 
 pub mod ballot;
 pub mod bytes;
+mod catch_up;
 pub mod copies;
 pub mod eligibility;
 pub mod fault;

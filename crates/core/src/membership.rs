@@ -12,10 +12,11 @@
 //! the state transfer of Viewstamped Replication Revisited, section 7. It needs no holder, so it also covers stopped
 //! groups and idle locks. The phase is stored as the register's list digest.
 
+use crate::catch_up::CatchUp;
 use crate::fault::{Fault, is_disabled};
 use crate::id::{NodeId, majority};
 use crate::joining::{JoinStage, QUERY_INTERVAL};
-use crate::message::VoterMessage;
+use crate::message::{ToVoter, VoterMessage};
 use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use crate::voter::{Register, Voter};
@@ -57,6 +58,7 @@ pub struct Membership {
     next_tick: Timestamp,
     /// The registers that sealed voters have reported in this round.
     sealed: BTreeMap<NodeId, Register>,
+    pub(crate) catch_up: Option<CatchUp>,
 }
 
 impl Membership {
@@ -84,6 +86,7 @@ impl Membership {
             round_ends: now,
             next_tick: now,
             sealed: BTreeMap::new(),
+            catch_up: None,
         }
     }
 
@@ -160,6 +163,12 @@ impl Membership {
         }
     }
 
+    /// Returns whether to drop `request`, because the voter has not compared its register since the boot (V13).
+    #[must_use]
+    pub fn defers(&self, request: &ToVoter) -> bool {
+        self.catch_up.is_some() && !matches!(request, ToVoter::Read)
+    }
+
     /// Returns whether to handle a message from a peer voter whose register records the list `named`.
     #[must_use]
     pub fn admits_peer(&self, named: Option<u64>, message: &VoterMessage) -> bool {
@@ -193,11 +202,18 @@ impl Membership {
     /// Boot-clock time of the next [`Membership::tick`].
     #[must_use]
     pub fn wake_at(&self) -> Option<u64> {
-        self.pending().map(|_| self.next_tick.boot)
+        let query = self.catch_up.as_ref().map(|it| it.next_query.boot);
+        query.or(self.pending().map(|_| self.next_tick.boot))
     }
 
     /// Seals the register or queries the old voters, when due. `boot` identifies this boot.
     pub fn tick(&mut self, now: Timestamp, voter: &Voter, boot: u64) -> Vec<MembershipCommand> {
+        if let Some(catch_up) = &mut self.catch_up {
+            let queries = catch_up.queries(now, boot).into_iter();
+            return queries
+                .map(|(to, message)| MembershipCommand::Send { to, message })
+                .collect();
+        }
         let Some(change) = self.pending().filter(|_| now.any_past(self.next_tick)) else {
             return Vec::new();
         };
@@ -243,6 +259,13 @@ impl Membership {
         reply: &VoterMessage,
         voter: &mut Voter,
     ) -> Option<MembershipCommand> {
+        let before = *voter.register();
+        if self.catch_up.is_some() {
+            self.catch_up
+                .take_if(|it| it.on_reply(now, from, reply, voter));
+            return (*voter.register() != before)
+                .then(|| MembershipCommand::Persist(*voter.register()));
+        }
         let VoterMessage::Recalled {
             round,
             stage: JoinStage::Joined,
@@ -256,7 +279,6 @@ impl Membership {
             return None;
         }
         let old = self.pending()?.old_voters().to_vec();
-        let before = *voter.register();
         self.sealed.extend([(from, register), (self.me, before)]);
         let reports: Vec<Register> = old
             .iter()

@@ -1,5 +1,6 @@
-//! Decides what a starting voter does with its register: resume, recover or refuse (V2, V5, V8, V10 to V12, F4).
+//! Decides what a starting voter does with its register: resume, recover or refuse (V2, V5, V8, V10 to V13, F4).
 
+use crate::catch_up::CatchUp;
 use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
 use crate::joining::{JoinStage, VoterJoin};
@@ -173,6 +174,12 @@ impl VoterSetup {
                 Some(resumed),
             ),
             Some(JoinStage::Joined) => {
+                let has_booted = memory.is_none() && stored.boot != self.boot;
+                let is_steady = is_member && !is_new_era && self.list.change().is_none();
+                if has_booted && is_steady && voters.len() > 2 && !is_disabled(Fault::NoCatchUp) {
+                    let peers = voters.iter().copied().filter(|voter| *voter != self.me);
+                    membership.catch_up = Some(CatchUp::new(peers, now, nonce));
+                }
                 let voter = startup.voter(stored.register, memory.unwrap_or_default(), None);
                 (
                     VoterState::Voting(Box::new(voter)),

@@ -70,6 +70,8 @@ const BY_OUTCOME: [(&str, Scenario); 28] = [
     ("TakeoverKeepsBallot", Scenario::ManualPair),
     ("SoloOutbidsTakeover", Scenario::ManualPair),
     ("DropForgotten", Scenario::ManualPair),
+    ("PinMarkIgnored", Scenario::Pin),
+    ("NoCatchUp", Scenario::RestoredWitness),
     ("SoloSetRecovered", Scenario::Pin),
     ("DiskRepliesUnwritten", Scenario::QuorumDisk),
     ("DiskGrantNotCounted", Scenario::QuorumDisk),

@@ -621,6 +621,16 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
             "a primary that ran alone recovers an outdated in-sync set",
         ),
         core(
+            F::PinMarkIgnored,
+            "P14",
+            "a restored candidate takes over from a pinned primary",
+        ),
+        core(
+            F::NoCatchUp,
+            "V13",
+            "a reverted voter votes with its old register",
+        ),
+        core(
             F::DiskRepliesUnwritten,
             "Q1",
             "a quorum disk replies before its write has succeeded",

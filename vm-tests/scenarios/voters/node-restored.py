@@ -1,4 +1,4 @@
-# The manual's procedures bring back a node from an old snapshot and replace the only voter, without promoting outdated data.
+# A node returns from an old snapshot unaided, and the manual's procedure replaces the only voter. No outdated data is promoted.
 # lab-slow: yes
 FILE = "/etc/hotspare/cluster.kdl"
 GROUP = """group "db" {
@@ -40,11 +40,9 @@ with subtest("a restored node learns that it has left the in-sync set"):
     alpha.block()
     epoch = record(beta, "beta")
     alpha.succeed("systemctl stop hotspare-leased hotspare-arbiter; tar -xf /root/snapshot.tar -C /")
-    alpha.succeed("rm -rf /var/lib/hotspare-arbiter/lab /var/lib/hotspare/machine")
-    alpha.copy_text(FILE, beta.succeed(f"cat {FILE}"))
     alpha.crash()
     alpha.start()
-    alpha.wait_until_succeeds(f"journalctl -b -u hotspare-arbiter | grep 'joined as a voter at epoch {epoch}'", timeout=120)
+    alpha.wait_until_succeeds("journalctl -b -u hotspare-arbiter | grep 'copied the state of the other voters'")
     t.assertEqual(record(beta, "beta"), epoch)
     beta.crash()
     assert_alpha_waits("the latest writes are on beta")

@@ -143,6 +143,7 @@ impl ClusterVoter {
 
         match (body, &mut group_voter.state) {
             _ if group_voter.effects.is_full() => {}
+            (FrameBody::ToVoter(message), _) if group_voter.membership.defers(&message) => {}
             (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
                 let replies = outbox.client(from);
                 let is_holder = voter

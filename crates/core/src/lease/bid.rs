@@ -271,6 +271,9 @@ impl Lease {
                 {
                     return self.confirm(named, Evidence::Pending); // a predecessor has handed over meanwhile
                 }
+                if let Some(newest) = bid.proposal.newest() {
+                    self.learn_pin(newest);
+                }
                 if self.foreign_primary(current).is_some() {
                     self.drop_bid();
                     self.bid_not_before = now.plus(lease); // a promise costs the voters a write

@@ -592,6 +592,7 @@ impl Lease {
 
     pub(super) fn begin_refresh(&mut self) {
         let ballot = self.new_ballot();
+        let ballot = self.mark_pin(ballot);
         let now = self.now;
         if let Phase::Held(held) = &mut self.phase {
             held.refresh = Some(Proposal::new(ballot, now));

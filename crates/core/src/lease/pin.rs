@@ -9,7 +9,7 @@
 
 use super::proposal::Quorum;
 use super::{Command, Lease, Phase};
-use crate::ballot::Ballot;
+use crate::ballot::{Ballot, LeaseRecord};
 use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, NodeId, fnv1a};
 use crate::message::{PeerMessage, Pin};
@@ -17,6 +17,10 @@ use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The top 24 bits of a ballot's nonce if its proposer may rely on a pin. Voters of every release store it (P14).
+const PIN_MARK: u64 = 0x0070_696e;
+const MARK_SHIFT: u32 = 40;
 
 /// A candidate's durable state for pinning. The default is never stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -154,6 +158,38 @@ impl Lease {
         self.pinning.is_manual
             || self.relies_on_pin()
             || matches!(self.pinning.barrier, Some((Goal::Rely, _)))
+    }
+
+    /// Marks the ballot of a refresh after which the holder may rely on its pin.
+    pub(super) fn mark_pin(&self, mut ballot: Ballot) -> Ballot {
+        if self.may_run_solo() && !self.pinning.is_manual {
+            ballot.nonce = (PIN_MARK << MARK_SHIFT) | (ballot.nonce % (1 << MARK_SHIFT));
+        }
+        ballot
+    }
+
+    /// Makes the promise that this node has missed or lost, if a majority's newest value is marked. This ends its bid.
+    pub(super) fn learn_pin(&mut self, (ballot, value): (Ballot, LeaseRecord)) {
+        let LeaseRecord { epoch, holder, .. } = value;
+        let known = self.current_pin();
+        let version = if known.epoch == epoch {
+            known.version | 1
+        } else {
+            1
+        };
+        let is_marked = ballot.nonce >> MARK_SHIFT == PIN_MARK && ballot.node == holder;
+        let is_new = (epoch, version) > (known.epoch, known.version);
+        if is_marked
+            && is_new
+            && self.config.voters.contains(&holder)
+            && !is_disabled(Fault::PinMarkIgnored)
+        {
+            self.adopt_pin(Pin {
+                epoch,
+                version,
+                holder,
+            });
+        }
     }
 
     fn relies_on_pin(&self) -> bool {

@@ -109,6 +109,11 @@ impl Proposal {
         {
             return None;
         }
+        Some(self.newest().map(|(_, value)| value))
+    }
+
+    /// Returns the promised value with the highest ballot.
+    pub fn newest(&self) -> Option<(Ballot, LeaseRecord)> {
         let newest = if is_disabled(Fault::OldestValueWins) {
             self.promises
                 .values()
@@ -120,7 +125,7 @@ impl Proposal {
                 .flatten()
                 .max_by_key(|(ballot, _)| *ballot)
         };
-        Some(newest.map(|(_, value)| *value))
+        newest.copied()
     }
 
     pub fn propose(&mut self, value: LeaseRecord, now: Timestamp) {

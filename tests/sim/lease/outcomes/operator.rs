@@ -295,6 +295,17 @@ impl World {
         self.run(LEASE * 2);
         self.power_off(WITNESS);
         self.machines[WITNESS].disk = snapshot;
+        match self.pick(3) {
+            // Only the primary's voter can repair the register.
+            0 => self.machines[primary].live.client = None,
+            // A snapshot with memory resumes without a boot, so only the holder can repair it.
+            1 => {
+                self.boot(WITNESS);
+                self.machines[WITNESS].live.arbiter = None;
+                self.start_arbiter(WITNESS);
+            }
+            _ => {}
+        }
         self.run(LEASE * 8);
         self.kill(primary);
         self.revive(1 - primary);

@@ -161,6 +161,13 @@ impl World {
         let span = LEASE_MAX * 4;
         if self.rng.one_in(2) {
             self.isolate(primary, [u64::MAX; 2], span + LEASE);
+            if self.scenario == Scenario::Pin && self.rng.one_in(2) {
+                // The standby is restored from a snapshot that predates the pin.
+                self.power_off(standby);
+                self.machines[standby].pin = PinRecord::default();
+                self.machines[standby].pause = Default::default();
+                self.boot(standby);
+            }
             self.request(standby);
         } else {
             self.other_nodes(primary)

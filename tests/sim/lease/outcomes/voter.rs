@@ -155,6 +155,9 @@ impl World {
     ) {
         let now = self.machines[machine].clock(self.now);
         let arbiter = self.arbiter(machine);
+        if arbiter.membership.defers(&message) {
+            return;
+        }
         if !arbiter.membership.admits_client(now, Some(scope.list)) {
             let ballot = Ballot::default();
             let refusal = FromVoter::Refused {
