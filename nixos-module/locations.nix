@@ -114,28 +114,23 @@ let
 
   # A boot into another generation does not run the pre-switch checks.
   verifyAtStart =
-    name: _:
-    lib.optionals (groups.${name}.root != null) (
-      map
-        (
-          unit:
-          lib.nameValuePair "hotspare-${unit}-${name}" {
-            serviceConfig.ExecStartPre = "${pkgs.writeShellScript "hotspare-verify-${name}" ''
-              exec ${program} verify ${escapeShellArgs groups.${name}.derived.directories}
-            ''}";
-          }
-        )
-        [
-          "admit"
-          "state"
-        ]
-    );
+    name: group:
+    let
+      units = groups.${name}.derived.units ++ group.services;
+      trees = lib.concatMap lib.attrNames (usersByDirectory name group) ++ topology.mountPointsOf group;
+      script = pkgs.writeShellScript "hotspare-verify-${name}" ''
+        units=${escapeShellArg (toString units)} exec ${program} verify ${escapeShellArgs trees}
+      '';
+    in
+    map (
+      unit: lib.nameValuePair "hotspare-${unit}-${name}" { serviceConfig.ExecStartPre = "${script}"; }
+    ) ([ "admit" ] ++ lib.optional (groups.${name}.root != null) "state");
 in
 {
   config = lib.mkIf (cfg.enable && topology.usesOptions) (
     lib.mkMerge [
       {
-        systemd.services = lib.listToAttrs (concatAttrs verifyAtStart topology.moduleGroups) // {
+        systemd.services = lib.listToAttrs (concatAttrs verifyAtStart topology.checkedGroups) // {
           hotspare-record-locations = {
             description = "Record which volume stores each state directory";
             wantedBy = [ "multi-user.target" ];

@@ -1,7 +1,7 @@
 # Remembers on which volume each directory is stored, across configurations. locations.nix sets the variables.
 #
 #   check          refuses a switch that would start a service without the data that it has on a volume
-#   verify PATH... does the same for these directories, before their group starts
+#   verify PATH... does the same for these directories and for $units, before their group starts
 #   record         stores the locations of this configuration, except for those that would be refused
 #
 # A location is DISK:PATH, where DISK is a volume, a logical volume on it, or a shared disk.
@@ -242,6 +242,8 @@ check() {
 verify() {
     read_records
     check_trees "$@"
+    read -ra enabled <<< "${units-}"
+    check_former_directories
 }
 
 record() {

@@ -12,6 +12,7 @@ let
   cfg = config.services.hotspare;
   inherit (import ./util.nix lib) concatAttrs isWithinAny normalize;
   inherit (import ./topology.nix { inherit config lib; })
+    checkedGroups
     concatLocalGroups
     gateFile
     host
@@ -23,8 +24,6 @@ let
   inherit (lib) escapeShellArg escapeShellArgs;
 
   statefulGroups = lib.filterAttrs (name: _: groups.${name}.root != null) moduleGroups;
-  # Shared disks and LVM have no state volume, but they too can hide data and need equal IDs.
-  groupsWithStorage = lib.filterAttrs (_: group: mountPointsOf group != [ ]) moduleGroups;
   records = "/var/lib/hotspare-gate/superseded";
   accounts =
     database: kind:
@@ -97,6 +96,40 @@ let
       ${builtins.readFile ./state.sh}
     '';
 
+  oneshot = name: group: action: {
+    Type = "oneshot";
+    RemainAfterExit = true;
+    ExecStart = "${program name group} ${action}";
+  };
+
+  # A boot runs no pre-switch checks. Without its replica, the node is not eligible, and the status shows that.
+  admission =
+    name: group:
+    lib.nameValuePair "hotspare-admit-${name}" rec {
+      description = "Check that the storage of group ${name} hides no local data";
+      wantedBy = [ "sysinit.target" ];
+      requiredBy =
+        map (volume: "hotspare-replicate@${volume}.service") (lib.attrNames group.volumes)
+        ++ lib.optional (group.volumes == { }) (roleUnit name "cluster-lease" "service")
+        ++ lib.optional (statefulGroups ? ${name}) "hotspare-supersede-${name}.service"
+        ++ [ "hotspare-record-locations.service" ];
+      after = [
+        "local-fs.target"
+        "systemd-sysusers.service"
+        "userborn.service"
+      ];
+      before = requiredBy ++ [ "systemd-tmpfiles-setup.service" ];
+      # Stopping it would stop the replica.
+      restartIfChanged = false;
+      unitConfig = {
+        X-StopOnRemoval = false;
+        DefaultDependencies = false;
+        IgnoreOnIsolate = true;
+        StartLimitIntervalSec = 0;
+      };
+      serviceConfig = oneshot name group "admit";
+    };
+
   services =
     name: group:
     let
@@ -107,11 +140,6 @@ let
       mounts = map (path: "${path}.mount") escaped;
       # The services assert that the bind mounts exist. Without any, they must depend on the checks themselves.
       dependents = if binds == { } then derived.members.services else mounts;
-      oneshot = action: {
-        Type = "oneshot";
-        RemainAfterExit = true;
-        ExecStart = "${program name group} ${action}";
-      };
     in
     [
       (lib.nameValuePair "hotspare-state-${name}" {
@@ -140,38 +168,14 @@ let
           ];
           OnFailure = "hotspare-giveup@${name}:hotspare-state-${name}.service.service";
         };
-        serviceConfig = oneshot "prepare" // {
+        serviceConfig = oneshot name group "prepare" // {
           Slice = "cluster-${name}.slice";
         };
-      })
-      # A boot runs no pre-switch checks. Without its replica, the node is not eligible, and the status shows that.
-      (lib.nameValuePair "hotspare-admit-${name}" rec {
-        description = "Check that the volume of group ${name} hides no local data";
-        wantedBy = [ "sysinit.target" ];
-        requiredBy = [
-          "hotspare-replicate@${group.stateVolume}.service"
-          "hotspare-supersede-${name}.service"
-        ];
-        after = [
-          "local-fs.target"
-          "systemd-sysusers.service"
-          "userborn.service"
-        ];
-        before = requiredBy ++ [ "systemd-tmpfiles-setup.service" ];
-        # Stopping it would stop the replica.
-        restartIfChanged = false;
-        unitConfig = {
-          X-StopOnRemoval = false;
-          DefaultDependencies = false;
-          IgnoreOnIsolate = true;
-          StartLimitIntervalSec = 0;
-        };
-        serviceConfig = oneshot "admit";
       })
       (lib.nameValuePair "hotspare-supersede-${name}" {
         description = "Record which local directories the volume of group ${name} replaces";
         wantedBy = [ "multi-user.target" ];
-        serviceConfig = oneshot "supersede";
+        serviceConfig = oneshot name group "supersede";
       })
     ];
 
@@ -245,6 +249,7 @@ in
 {
   config = lib.mkIf cfg.enable (
     lib.mkMerge [
+      { systemd.services = lib.mapAttrs' admission checkedGroups; }
       {
         systemd.services = lib.listToAttrs (concatAttrs services statefulGroups) // {
           hotspare-forget-groups = forget;
@@ -261,7 +266,7 @@ in
       (lib.optionalAttrs (options.system ? preSwitchChecks) {
         system.preSwitchChecks = lib.mapAttrs' (
           name: group: lib.nameValuePair "hotspare-state-${name}" ''${program name group} check "''${2-}"''
-        ) groupsWithStorage;
+        ) checkedGroups;
       })
     ]
   );

@@ -156,13 +156,35 @@ read_active() {
     done < "$active_file"
 }
 
+# At boot the active configuration is already the new one, but locations.sh records only what has been admitted.
+has_location() {
+    [ -e "${records%/*/*}/locations/${1//\//:}" ]
+}
+
+# A disk with nofail or _netdev can be mounted after the check at boot.
+check_late_disks() {
+    local disk directory
+    while IFS= read -r disk; do
+        for directory in "${directories[@]}" "${explicit_mounts[@]}"; do
+            if [[ $directory == "$disk"/* ]] && ! has_location "$directory" && ! mountpoint -q "$disk"; then
+                refuse "cannot check $directory for data, because $disk is not mounted yet on $host" \
+                    "Switch to this configuration once it is mounted."
+            fi
+        done
+    done < <(findmnt --fstab --noheadings --output TARGET)
+}
+
 check() {
     local directory link public real child children changed=() conflicts=() active=
     check_accounts
     [ ! -e "$active_file" ] || active=$(read_active)
     [ ! -e "$records/.conflicts" ] || mapfile -t conflicts < "$records/.conflicts"
     for directory in "${explicit_mounts[@]}"; do
-        [[ $active != *"\"$directory\""* ]] || continue
+        if [ "$1" = admit ]; then
+            ! has_location "$directory" || continue
+        else
+            [[ $active != *"\"$directory\""* ]] || continue
+        fi
         if mountpoint -q "$directory"; then
             refuse "cannot mount the storage of group $group on $directory, which is already a mount point on $host" \
                 "Mount that file system elsewhere. If it is left from an earlier configuration of the group, run \`hotspare out\` first."
@@ -235,8 +257,8 @@ check() {
 
 # A switch applies tmpfiles rules after its check, and their files are not data. $0 identifies the configuration.
 admit() {
-    grep -sqxF -- "$0" "$checked" || check admit
-    [ $status = 0 ] || refuse "the replica of volume $volume stays offline on $host" \
+    grep -sqxF -- "$0" "$checked" || { check_late_disks; check admit; }
+    [ $status = 0 ] || refuse "the storage of group $group stays offline on $host" \
         "Resolve the errors above, and then switch or reboot."
 }
 

@@ -37,6 +37,10 @@ rec {
     lib.concatMap (
       disk: map (mount: toString mount.path) (fileSystemsOn disk) ++ lib.attrNames (disk.binds or { })
     ) (disksOf group);
+  # Any mount can hide data, and a service can leave its data behind by moving to any other group.
+  checkedGroups = lib.optionalAttrs (
+    cfg.enable && lib.any (group: mountPointsOf group != [ ]) (lib.attrValues localGroups)
+  ) (lib.filterAttrs (_: group: group.modules ++ group.services != [ ]) localGroups);
   hasData = group: group.replica != null || mountPointsOf group != [ ];
 
   volumes = lib.concatLists (

@@ -95,6 +95,7 @@ in
       dependents = [
         "hotspare-replicate@data.service"
         "hotspare-supersede-default.service"
+        "hotspare-record-locations.service"
       ];
     in
     expect

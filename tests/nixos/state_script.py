@@ -52,6 +52,16 @@ class StateChecks:
             (work / "checked").unlink()
         with self.check("an explicit mount does not hide data"):
             assert "new mount would hide" in refusal("new", f"explicit_mounts=({work}/old)", "check boot")
+        with self.check("a boot checks a new explicit mount, and refuses one on a disk that is mounted later"):
+            (work / "active.kdl").write_text(f'mount "{work}/old"\n')
+            mount = f"directories=() explicit_mounts=({work}/old)"
+            late = f"{mount}; findmnt() {{ echo {work}; }}"
+            assert "new mount would hide" in refusal("new", mount, "admit")
+            assert "is not mounted yet" in refusal("new", late, "admit")
+            (work / "locations").mkdir()
+            (work / "locations" / f"{work}/old".replace("/", ":")).touch()
+            assert not refusal("new", late, "admit")
+            (work / "active.kdl").unlink()
         notes = f'imports = [ {HERE}/notes.nix ]; services.notes.enable = true; services.hotspare.groups.default.modules = [ "notes" ];'
         with self.check("the files that nixos-install copies for tmpfiles rules are not data until they change"):
             rules = '[ "C /var/lib/notes/acl 0640 notes notes - /nix/store/notes/acl" "C /var/lib/notes/key - - - - /run/key" ]'
