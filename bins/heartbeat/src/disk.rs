@@ -7,9 +7,8 @@
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
-use hotspare_daemon::machine::MachineCheck;
+use hotspare_daemon::machine;
 use hotspare_daemon::say;
-use hotspare_os::paths;
 use hotspare_os::prelude::*;
 use hotspare_wire::disk::{
     BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat,
@@ -110,12 +109,7 @@ impl HeartbeatDisk {
         let (answers, read) = channel(1);
         std::thread::spawn(move || {
             // A copy's heartbeat would prove that the original has been reset (M4).
-            while MachineCheck::open(Path::new(paths::STATE), &me)
-                .difference()
-                .is_some()
-            {
-                std::thread::sleep(Duration::from_millis(200));
-            }
+            machine::wait_for_original(&me);
             while let Ok(own) = pending.recv() {
                 let began = Instant::now();
                 let mut found = self.run_round(&own).unwrap_or_else(|error| DiskRound {

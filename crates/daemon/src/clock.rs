@@ -7,13 +7,27 @@ use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 use std::time::Duration;
 use std::time::UNIX_EPOCH;
 
+fn read(clock: ClockId) -> u64 {
+    let time = clock_gettime(clock).expect("the kernel has this clock");
+    hotspare_core::time::nanos(Duration::from(time))
+}
+
+/// Like [`now`], but keeps the raw clock of `before` within the same millisecond. Without a vDSO, each clock costs a
+/// system call.
+#[must_use]
+pub fn advance(before: Timestamp) -> Timestamp {
+    let boot = read(ClockId::CLOCK_BOOTTIME);
+    let raw = if boot / 1_000_000 == before.boot / 1_000_000 {
+        before.raw
+    } else {
+        read(ClockId::CLOCK_MONOTONIC_RAW)
+    };
+    Timestamp { boot, raw }
+}
+
 /// Reads both clocks that the lease protocol uses.
 #[must_use]
 pub fn now() -> Timestamp {
-    let read = |clock| -> u64 {
-        let time = clock_gettime(clock).expect("the kernel has this clock");
-        hotspare_core::time::nanos(Duration::from(time))
-    };
     Timestamp {
         boot: read(ClockId::CLOCK_BOOTTIME),
         raw: read(ClockId::CLOCK_MONOTONIC_RAW),

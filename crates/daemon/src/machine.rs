@@ -184,6 +184,16 @@ impl MachineFile {
     }
 }
 
+/// Waits while the lease client's record shows that this machine may be a copy of `me`.
+pub fn wait_for_original(me: &Node) {
+    while MachineCheck::open(Path::new(hotspare_os::paths::STATE), me)
+        .difference()
+        .is_some()
+    {
+        std::thread::sleep(POLL_INTERVAL * 5);
+    }
+}
+
 /// Whether this is the machine that last used a state directory. Once it is, that holds for the rest of the boot.
 #[derive(Clone, Default)]
 pub struct MachineCheck {

@@ -125,7 +125,8 @@ impl Engine {
     /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at
     /// 9/12.
     pub(super) fn watch_lease(&mut self) {
-        let before = std::mem::replace(&mut self.time, clock::now());
+        let before = self.time;
+        self.time = clock::advance(before);
         if self.time.longest_since(before) > STALL {
             self.volume.note_stall(self.now());
         }

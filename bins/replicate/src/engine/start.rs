@@ -129,7 +129,7 @@ pub fn run(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Resu
         sender: sender.clone(),
         sessions: AtomicU64::new(clock::now().boot),
     };
-    net::connect_peers(Arc::new(network)).context(
+    net::connect_peers(Arc::new(network), me).context(
         Exit::Unavailable,
         format!("cannot listen on TCP port {}", spec.port),
     )?;

@@ -65,7 +65,7 @@ impl PendingHandshakes {
 pub(super) fn listen(listener: &TcpListener, network: &Arc<PeerNetwork>) {
     let origins = PeerOrigins::default();
     let pending = PendingHandshakes::default();
-    let last = Arc::new(Mutex::new(String::new()));
+    let last = Arc::new(Mutex::new(Vec::new()));
     for (number, socket) in (0..).zip(accepted(listener.incoming())) {
         if pending.insert(number, &socket).is_err() {
             continue;
@@ -107,11 +107,12 @@ pub(super) fn listen(listener: &TcpListener, network: &Arc<PeerNetwork>) {
     }
 }
 
-/// Logs a warning unless it repeats the previous one.
-fn warn_once(last: &mut String, what: String) {
-    if *last != what {
+/// Logs a warning unless it is among the `last` ones. A peer alternates between its links.
+fn warn_once(last: &mut Vec<String>, what: String) {
+    if !last.contains(&what) {
         tracing::warn!("{what}");
-        *last = what;
+        last.insert(0, what);
+        last.truncate(32);
     }
 }
 
