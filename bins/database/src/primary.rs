@@ -217,7 +217,9 @@ impl Primary {
                 continue;
             }
 
-            if !recorded && self.adapter.drain()? && seen.has_stamp(&self.record) {
+            // Every start is read-only (U1), so this is the server that was verified. A dump may have replaced its stamp.
+            let is_verified = self.ready && seen.writable;
+            if !recorded && self.adapter.drain()? && (is_verified || seen.has_stamp(&self.record)) {
                 if seen.writable && self.record.in_sync.len() > 1 {
                     self.ensure_writes_complete()?;
                 } else if self.ready && self.record.in_sync.len() > 1 {

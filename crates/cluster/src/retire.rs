@@ -74,6 +74,11 @@ pub fn record_units(config: &Config, me: &str, groups: &[&Group]) -> Result<bool
     let mut has_changed = false;
     for (unit, note) in units.iter().filter(|(unit, _)| has_gate(unit)) {
         has_changed |= unit_block::write(unit, note)?;
+        if !unit_block::path(DIRECTORY, unit).exists() {
+            say_error!(
+                "{DIRECTORY} is read-only, so disable {unit} yourself before it leaves its group"
+            );
+        }
     }
 
     // A member also leaves its group when it gains another user, or when the data moves to the only candidate's disk.

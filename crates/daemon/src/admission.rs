@@ -14,7 +14,7 @@ mod tests;
 pub mod voters;
 
 pub use facts::{Facts, Origin};
-use hotspare_config::Config;
+use hotspare_config::{Config, limits};
 use hotspare_os::prelude::*;
 
 /// A change of the configuration on one node.
@@ -42,6 +42,13 @@ pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
     let mut lines = leases::disrupted_primaries(change);
     lines.extend(data::volume_in_use(change));
     lines.extend(data::left_behind(change));
+    let places = |config: &Config| config.location_problems(|_, _| None);
+    lines.extend(
+        places(after)
+            .difference(&places(before))
+            .take(limits::SHOWN)
+            .cloned(),
+    );
     if before.cluster != after.cluster {
         lines.extend(leases::renamed_cluster(change));
         return lines;

@@ -183,7 +183,18 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
             .chain(&group.standby_units)
             .chain(replica)
             .collect();
-        let mut found = problems(&loaded, group, members);
+        let mut found = escapes(&loaded, group, members);
+        result = result.and(block_new_escapes(&group.name, &found));
+        for unit in group
+            .units
+            .iter()
+            .chain(members.keys())
+            .filter(|unit| is_ungated(&loaded, unit))
+        {
+            found.push(format!(
+                "{unit} is not gated: its drop-in 50-hotspare.conf is missing or overridden"
+            ));
+        }
         found.extend(hotspare_checks::shared_members(
             config,
             me,
@@ -206,20 +217,35 @@ fn save_and_reload(discovered: &MembersByGroup) -> Result {
     systemctl::daemon_reload().with_exit(Exit::Unavailable)
 }
 
-fn problems(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<String> {
+/// Describes the containers and virtual machines that would certainly run outside the gate.
+fn escapes(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<String> {
     let mut report = Report::default();
     for unit in group.units.iter().chain(members.keys()) {
-        if is_ungated(loaded, unit) {
-            report.bad(
-                "unit",
-                format!(
-                    "{unit} is not gated: its drop-in 50-hotspare.conf is missing or overridden"
-                ),
-            );
-        }
         containers::check_unit(unit, &loaded.get(unit), group, &mut report);
     }
     report.texts(Grade::Bad)
+}
+
+/// Makes this node ineligible while work would escape the gate. What an earlier release ran with stays a warning.
+fn block_new_escapes(group: &str, found: &[String]) -> Result {
+    let record = Path::new(paths::GATE_STATE).join(format!("{group}.tolerated"));
+    let before: Option<Vec<String>> = files::read_json(&record).ok();
+    let is_old = |problem: &String| match &before {
+        Some(before) => before.contains(problem),
+        None => hotspare_ipc::strays::has_had_primary(group),
+    };
+    let (old, new): (Vec<_>, Vec<_>) = found.iter().cloned().partition(is_old);
+    if before.as_ref() != Some(&old)
+        && let Err(failure) = files::write_json(&record, &old, 0o644)
+    {
+        say_error!("{failure}");
+    }
+
+    let marker = gate_files::file(group, "escapes");
+    match new.first() {
+        Some(problem) => files::write(marker, problem, 0o644),
+        None => files::remove(&marker).writing(&marker),
+    }
 }
 
 /// Writes the problems to the file from which the lease client reports them.

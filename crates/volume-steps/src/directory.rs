@@ -237,6 +237,8 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64> {
     }
 
     let copy = |root: &str| {
+        let head = probe::head(local.backing()?, probe::BLANK_PREFIX)?;
+        local.remember(probe::COPYING, &probe::last_mount(&head))?;
         copy_each(&directories, |dir| {
             let to = &format!("{root}{}", dir.on_volume);
             // The parents are private, because those of the original may be what protects it.
@@ -254,7 +256,6 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64> {
             .run(pass)
         })
     };
-    local.remember(probe::COPYING, &true)?;
     let result = disk::with_mounted(local, "rw", copy).and_then(|started| {
         directories
             .iter()

@@ -15,7 +15,7 @@ use std::path::Path;
 /// How much of a disk without a known signature must be zero for it to count as blank.
 pub const BLANK_PREFIX: u64 = 1 << 20;
 
-/// The fact that a pass has mounted the copy, and has not recorded its new digest yet.
+/// The [`last_mount`] of a pass that has not recorded the new digest of its copy yet.
 pub const COPYING: &str = "copying";
 
 /// Returns the size of a block device or file.
@@ -39,6 +39,13 @@ pub fn head(path: &str, length: u64) -> Result<Vec<u8>> {
 
 pub fn head_digest(path: &str) -> Result<u64> {
     head(path, offline::PROBE_LEN).map(|bytes| hotspare_core::id::fnv1a(&bytes))
+}
+
+/// Returns the time and count of the last mount, from the `head` of an ext4 file system. Others do not record them.
+pub fn last_mount(head: &[u8]) -> Option<Vec<u8>> {
+    let superblock = head.get(1024..2048)?;
+    let is_ext4 = superblock[0x38..0x3a] == [0x53, 0xef];
+    is_ext4.then(|| [&superblock[0x2c..0x30], &superblock[0x34..0x36]].concat())
 }
 
 /// Identifies the file or device at `path` until the next boot. The kernel reuses inode and device numbers, but not a
@@ -103,8 +110,8 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts> {
         .marker()
         .filter(|marker| !was_used && !uuids.is_empty() && marker.uuids == uuids);
     let digest = Some(head_digest(path)?);
-    let is_staged =
-        marker.is_some_and(|marker| marker.head == digest || local.recall(COPYING) == Some(true));
+    let was_killed = last_mount(&start).is_some_and(|it| local.recall(COPYING) == Some(it));
+    let is_staged = marker.is_some_and(|marker| marker.head == digest || was_killed);
 
     let data = if !signatures.is_empty() {
         Some(offline::describe(&signatures))

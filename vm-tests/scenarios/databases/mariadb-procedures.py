@@ -22,6 +22,11 @@ with subtest("setup checks the room for the binary log, and says that it moves")
     t.assertIn("The binary log moves from /srv/log/own", db.set_up())
     db.expect_protected(alpha)
 
+with subtest("a dump replaces the stamp, and the primary stays"):
+    old = "REPLACE mysql.hotspare_stamp (replicated, generation, number) VALUES (0, 'abc', 1), (1, 'abc', 1)"
+    sql(alpha, f"{old}; RENAME TABLE mysql.hotspare_stamp TO mysql.loading; DO SLEEP(8); RENAME TABLE mysql.loading TO mysql.hotspare_stamp")
+    db.expect_protected(alpha)
+
 for value in ("4", "2"):
     with subtest(f"innodb_ft_min_token_size becomes {value} without a failover or a clone"):
         names = {"pg_conftool 17 main set max_connections 80": f"echo 'innodb_ft_min_token_size = {value}' >> {OPTIONS}", "postgresql@17-main": db.UNIT}

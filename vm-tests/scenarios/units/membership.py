@@ -49,6 +49,16 @@ with subtest("status is not OK while a member cannot be gated"):
     beta.succeed(f"rm -r {override}; systemctl daemon-reload")
     alpha.wait_until_succeeds("hotspare status")
 
+with subtest("a node is ineligible once a unit would escape the gate, unless it did before the upgrade"):
+    beta.succeed(f"mkdir {override}; printf '[Service]\\nExecStart=\\nExecStart=systemd-run --wait sleep 1001' > {override}/escape.conf")
+    beta.succeed("systemctl daemon-reload")
+    alpha.wait_until_succeeds("(! hotspare status) | grep 'outside the gate'")
+    t.assertIn("outside the gate", alpha.fail("hotspare switchover 2>&1"))
+    beta.succeed("rm /var/lib/hotspare-gate/default.tolerated; systemctl restart hotspare-reconcile")
+    beta.fail("test -e /run/hotspare-gate/default.escapes")
+    beta.succeed(f"rm -r {override}; systemctl daemon-reload")
+    alpha.wait_until_succeeds("hotspare status")
+
 with subtest("after a partition, a daemon cannot restart its container in the old primary's slice"):
     alpha.succeed(f"systemd-run -u engine sh -c 'while sleep 0.3; do {SCOPE} sleep 1002; echo >> /run/attempts; done'")
     alpha.wait_until_succeeds("pgrep -fx '[^ ]*sleep 1002'")

@@ -30,6 +30,15 @@ with subtest("a repeated command does not mistake another disk for its own"):
     refuse(alpha, COMMAND, "is not empty")
     alpha.succeed(f"mv /root/own {BACKING}")
 
+with subtest("the disk of a killed copy is reused, unless it has been mounted since"):
+    alpha.succeed("printf '#!/bin/sh\\ntest $1 = --version || kill -KILL $PPID' | install /dev/stdin /usr/local/bin/rsync")
+    alpha.fail(COMMAND)
+    alpha.succeed("rm /usr/local/bin/rsync")
+    t.assertIn("unfinished copy", run(alpha, f"{COMMAND} --dry-run"))
+    alpha.succeed(f"cp {BACKING} /root/own; mount {BACKING} /mnt; touch /mnt/new; umount /mnt")
+    refuse(alpha, COMMAND, "is not empty")
+    alpha.succeed(f"mv /root/own {BACKING}")
+
 with subtest("the service starts again after the command is killed, and the command resumes"):
     interrupt(alpha, COMMAND, "last pass")
     site.assert_intact()

@@ -256,6 +256,17 @@ fn a_change_that_a_loader_cannot_check_waits_for_a_command() {
 }
 
 #[test]
+fn a_restart_admits_no_mount_over_the_state_of_the_system() {
+    let machine = Machine::new(edit(
+        VOLUME,
+        "backing",
+        r#"mount "/var/lib/systemd" type="ext4"; backing"#,
+    ));
+    let log = machine.assert_loads(&machine.before);
+    assert!(log.contains("must stay local"), "{log}");
+}
+
+#[test]
 fn harmless_and_missed_changes_take_effect_at_a_restart() {
     let later_voters = r#"voters "alpha" "beta" "witness" generation=2
         previous-voters "alpha" "beta" "cloud" stage="done""#;

@@ -297,7 +297,10 @@ impl GroupDriver {
                 Cause::StartBlocked,
                 self.readiness.awaited_job().filter(|_| self.is_starting()),
             ),
-            (Cause::Ungated, markers.ungated.clone()),
+            (
+                Cause::Ungated,
+                markers.ungated.clone().filter(|_| markers.escape.is_none()),
+            ),
             (Cause::Strays, self.strays.problem(markers.is_open)),
         ] {
             if let Some(text) = text {
@@ -333,6 +336,12 @@ impl GroupDriver {
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
+        observed.extend(
+            self.markers
+                .escape
+                .iter()
+                .map(|text| Reason::new(Cause::Escapes, text)),
+        );
         observed.extend_from_slice(self.supervisor.reasons());
         observed.extend(self.unfinished_data_change(now));
         observed.extend(self.failed_standby_units(now));

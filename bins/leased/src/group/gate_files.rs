@@ -94,6 +94,8 @@ pub struct Markers {
     pub is_suspendable: bool,
     /// The first problem that hotspare-reconcile.service has reported.
     pub ungated: Option<String>,
+    /// Such a problem that makes the node ineligible.
+    pub escape: Option<String>,
     /// Describes maintenance mode, if the group is in it on this node.
     pub maintenance: Option<String>,
 }
@@ -104,6 +106,7 @@ impl Markers {
         Self {
             is_open: file(group, "open").exists(),
             is_suspendable: hotspare_ipc::gate_files::is_suspendable(group),
+            escape: std::fs::read_to_string(file(group, "escapes")).ok(),
             ungated: ungated.lines().next().map(str::to_owned),
             maintenance: file(group, "maintenance").exists().then(|| {
                 format!("in storage maintenance mode (hotspare volume repair --done {group})")
