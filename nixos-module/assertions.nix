@@ -51,7 +51,7 @@ let
     lib.length voters == 2
     && lib.all (name: lib.any (method: !method.pill) (cfg.nodes.${name}.fence or [ ])) voters;
 
-  isManual = cfg.failover == "manual";
+  isManual = cfg.failover != null;
   candidates = lib.unique (concatAttrs (_: group: group.candidates) cfg.groups);
   candidatesVote =
     reason: list:
@@ -64,7 +64,7 @@ let
   pairAssertions = [
     # A pair keeps the option while it gains a third voter.
     (require (!isManual || lib.length voters == 2 || lib.length (cfg.voterChange.previous or [ ]) == 2)
-      "${prefix}.failover = \"manual\" requires exactly two voters."
+      "${prefix}.failover = \"${toString cfg.failover}\" requires exactly two voters."
       "Remove the option. To prevent automatic failover, use `hotspare pause`."
     )
   ]

@@ -84,6 +84,7 @@ let
           fall
           user
           ;
+        effect = options.effect or null;
       };
 
   mount =

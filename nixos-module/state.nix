@@ -89,8 +89,8 @@ let
       })
       accounts=(${
         escapeShellArgs (
-          accounts "passwd" "users" cfg.derived.${name}.uids
-          ++ accounts "group" "groups" cfg.derived.${name}.gids
+          accounts "passwd" "users" (cfg.derived.${name}.uids or { })
+          ++ accounts "group" "groups" (cfg.derived.${name}.gids or { })
         )
       })
       ${builtins.readFile ./state.sh}

@@ -48,13 +48,14 @@ in
     quorumDisks = attrsOf (types.submodule quorumDisk) "Shared SCSI disks that can be the third voter of two nodes, by the name that {command}`hotspare-arbiter --format-disk` prints. A second disk is only needed to replace the first.";
     voters =
       defaultsToText "all nodes and quorum disks" (types.listOf hostName)
-        "Nodes and quorum disks that vote: an odd number, or two nodes that can fence each other or have manual {option}`failover`.";
+        "Nodes and quorum disks that vote: an odd number, or two nodes that can fence each other or have {option}`failover`.";
     failover =
       defaultsToText "automatic failover"
         (types.enum [
           "manual"
+          "address"
         ])
-        "Set to `manual` to run two voters without a witness, a quorum disk or fencing. The primary then keeps running alone, and only {command}`hotspare force --takeover-from` replaces it.";
+        "Set to `manual` to run two voters without a witness, a quorum disk or fencing. The primary then keeps running alone, and only {command}`hotspare force --takeover-from` replaces it. With `address`, groups can have only addresses and checks, and the standby takes over by itself. If the network splits, each half can then have the addresses.";
     voterChange = optional (types.submodule voterChange) "The current or latest change of `voters` in a running cluster. Keep it after the change is done.";
     heartbeat = {
       interval = defaultsTo "500ms" duration "Interval between heartbeats.";

@@ -62,6 +62,12 @@ let
   uplink.options = check // {
     ping = optional types.str "Address to send an ICMP echo request to.";
   };
+  nodeCheck.options = uplink.options // {
+    effect = defaultsTo "ineligible" (types.enum [
+      "ineligible"
+      "last-resort"
+    ]) "With `last-resort`, a node that fails the check still takes the group if no other node does.";
+  };
 in
 { config, ... }:
 let
@@ -128,7 +134,7 @@ in
     uplinks = example [ { ping = "192.0.2.254"; } ] (
       listOf (types.submodule uplink) "Connectivity checks that run on every candidate. The group prefers a node on which at least one of them passes."
     );
-    checks = listOf (types.submodule uplink) "Checks that run on every candidate in any role. A node is eligible only while all of them pass.";
+    checks = listOf (types.submodule nodeCheck) "Checks that run on every candidate in any role. A node is eligible only while all of them pass.";
 
     outageBudget =
       defaultsTo "2s" duration

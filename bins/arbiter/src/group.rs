@@ -119,7 +119,7 @@ impl GroupVoter {
 
         let now = clock::now();
         let setup = VoterSetup {
-            fence_pair: config.is_pair(),
+            fence_pair: config.is_pair() && !config.is_address_pair(),
             list_confirmed,
             boot,
             booted: boot_time(now),

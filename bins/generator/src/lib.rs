@@ -16,7 +16,7 @@ use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
 use hotspare_units::group::{ConfigSource, render_blocked, render_group, render_support};
 use hotspare_units::unit_files::UnitFiles;
-use hotspare_units::{Files, former, membership, node, suspension};
+use hotspare_units::{Files, former, membership, node, suspension, takeover};
 use source::ConfigLoader;
 use std::fs;
 use std::path::Path;
@@ -115,6 +115,9 @@ fn generate(args: &Args) -> Result<Exit> {
         files.extend(node::fence_drop_ins(config, me));
         files.extend(node::disk_heartbeat_drop_ins(config, me));
         files.extend(former::render(config, me));
+        for group in config.groups_of(me).filter(|_| config.is_address_pair()) {
+            files.extend(takeover::render(&group.on(me)));
+        }
     }
 
     write(&args.normal, &files)?;

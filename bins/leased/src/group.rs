@@ -132,6 +132,7 @@ impl GroupDriver {
         .with_pause(crate::pause::load(&group.name))
         .with_suspension(config.suspends(group))
         .with_manual_failover(config.is_manual_pair())
+        .with_address_failover(config.is_address_pair())
         .with_pin(pin_record, config.unfinished_voter_change().is_some());
 
         let former = former.filter(|term| term.value.incarnation.boot == boot);
@@ -295,6 +296,7 @@ impl GroupDriver {
         self.coverage
             .update(&actions, self.lease.phase(), has_guard);
         self.replicas.send_updates(config, &self.lease);
+        self.triggers.set_alone(self.lease.is_alone());
         if !self.lease.has_prestart() {
             self.triggers.end_prestart();
         }

@@ -38,6 +38,9 @@ pub struct Args {
     /// Prepare, then wait for FILE to exist before adding the address.
     #[arg(long, value_name = "FILE")]
     pub when: Option<PathBuf>,
+    /// Probe or announce the addresses for an address pair (cluster-takeover.service).
+    #[arg(long, hide = true, requires = "group")]
+    pub takeover: bool,
     /// Skip duplicate address detection.
     #[arg(long)]
     pub no_probe: bool,

@@ -11,6 +11,7 @@ mod claim;
 mod orphans;
 mod permit;
 mod report;
+mod takeover;
 mod trigger;
 
 use args::{AddressRoute, Args};
@@ -36,7 +37,14 @@ const MAX_SLEEP: Duration = Duration::from_secs(3);
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
-        if args.attach.is_empty() {
+        if let Some(group) = args.group.as_ref().filter(|_| args.takeover) {
+            let mut addresses = vec![InterfaceAddress {
+                net: args.address,
+                interface: args.interface.clone(),
+            }];
+            addresses.extend(args.also.iter().map(|it| it.address.clone()));
+            takeover::run(group, &addresses)
+        } else if args.attach.is_empty() {
             claim(&args)
         } else {
             attach::keep_attached(&args)

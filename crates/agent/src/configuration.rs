@@ -1,7 +1,7 @@
 //! Checks and installs a configuration on this node.
 
 use crate::firewall::Firewall;
-use hotspare_checks::components;
+use hotspare_checks::{components, programs::broken_checks};
 use hotspare_cluster::{apply, impact};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
@@ -28,7 +28,16 @@ pub fn check(text: &str) -> Result<Vec<String>> {
         let _ = hotspare_checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
     }
 
+    // Those that the cluster already has do not block an unrelated change.
+    let known = active::last_applied()
+        .as_ref()
+        .map(broken_checks)
+        .unwrap_or_default();
+    let mut checks = broken_checks(&config);
+    checks.retain(|it| !known.contains(it));
+
     let lines = [
+        checks,
         components::missing(&config),
         hotspare_checks::notes(&config),
         hotspare_checks::network_errors(&config),

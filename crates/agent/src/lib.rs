@@ -7,6 +7,7 @@ mod firewall;
 mod leave;
 mod other_cluster;
 mod ports;
+mod predecessor;
 mod quorum_disk;
 mod session;
 
@@ -132,6 +133,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
             lines: check(&text)?,
         },
         Predict { text } => predict(&text).map(done)?,
+        Predecessor => NodeReply::json(&predecessor::inspect()?),
         Read => active::text().into(),
         Lock => {
             let _lock = lock_configuration()?;
@@ -233,6 +235,11 @@ fn handle_host(action: HostAction) -> Result {
         HostAction::Note { subject, text } => {
             hotspare_ipc::unfinished::store(&subject, text.as_deref())
         }
+        HostAction::RetireKeepalived => predecessor::retire_keepalived(),
+        HostAction::Reinstate {
+            keepalived,
+            addresses,
+        } => predecessor::reinstate(keepalived, &addresses),
         HostAction::Enable => run_if_present("enable --no-reload", &["hotspare.target"]),
         HostAction::CheckUnits { units } => service::check_units(&units),
         HostAction::Withdraw {

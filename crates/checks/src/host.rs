@@ -92,6 +92,9 @@ pub fn key(config: &Config, me: &Node, report: &mut Report) {
 
 /// Checks the permissions of the configuration, keys, hooks and programs.
 pub fn files(config: &Config, me: &Node, report: &mut Report) {
+    for problem in super::programs::broken_checks(config) {
+        report.warn("check", problem);
+    }
     let mut texts = permissions::other_cluster_files();
     texts.push(hotspare_config::PATH.into());
     let mut trusted = super::programs::run_as_root(config, &me.name);

@@ -10,7 +10,7 @@ pub mod host;
 mod hostname;
 pub mod locations;
 mod mtu;
-mod programs;
+pub mod programs;
 pub mod properties;
 mod registers;
 pub mod start;

@@ -1,6 +1,6 @@
 //! Derives the programs that hotspare runs as root from the configuration. Write access to one gives root access.
 
-use hotspare_config::{Config, FenceKind, ProbeKind};
+use hotspare_config::{Config, FenceKind, Group, ProbeKind};
 use hotspare_os::{files, paths, process};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -47,6 +47,59 @@ fn is_code(path: &Path) -> bool {
             .is_ok_and(|it| it.is_file() && (is_script || it.permissions().mode() & 0o111 != 0))
 }
 
+/// Describes the checks that cannot work, as happens when they come from keepalived.
+pub fn broken_checks(config: &Config) -> Vec<String> {
+    let Ok(me) = hotspare_daemon::identity::this_node(config, None) else {
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    for group in config.groups_of(&me.name) {
+        for check in group.checks.iter().chain(&group.uplinks) {
+            if let ProbeKind::Exec(words) = &check.kind
+                && let Some(problem) = check_problem(group, words)
+            {
+                found.push(format!("the check {:?} {problem}", words.join(" ")));
+            }
+        }
+    }
+    found
+}
+
+fn check_problem(group: &Group, words: &[String]) -> Option<&'static str> {
+    let program = words.first()?;
+    if program.contains(' ') && !Path::new(program).exists() {
+        return Some("names no program; put each argument in its own quotes");
+    }
+    let scripts = words.iter().filter(|word| is_code(Path::new(word)));
+    let scripts =
+        scripts.filter_map(|path| String::from_utf8(crate::start::read_head(path, 1 << 16)?).ok());
+    let text = Vec::from_iter(scripts.chain([words.join(" ")])).join("\n");
+    let has_command = |verbs: &[&str], unit: &str| {
+        text.lines()
+            .filter(|line| !line.trim().starts_with('#'))
+            .any(|line| {
+                let has = |wanted: &str| {
+                    line.split([' ', '\t', '/', ';', ')'])
+                        .any(|word| word == wanted)
+                };
+                verbs.iter().copied().any(has)
+                    && (has(unit) || has(unit.trim_end_matches(".service")))
+            })
+    };
+    if has_command(&["stop", "killall", "pkill"], "keepalived.service") {
+        return Some(
+            "reports a failure by stopping keepalived; make it exit with status 1 instead",
+        );
+    }
+    let tests =
+        |unit: &String| has_command(&["is-active", "killall", "pidof", "pgrep", "pkill"], unit);
+    group
+        .units
+        .iter()
+        .any(tests)
+        .then_some("tests a unit of the group, which no standby runs; remove the check or the unit")
+}
+
 /// Returns the files that `node` executes as root.
 pub fn run_as_root(config: &Config, node: &str) -> Vec<PathBuf> {
     let mut files = Vec::from_iter(files::list(paths::HEALTH_PLUGINS));
@@ -70,6 +123,32 @@ pub fn run_as_root(config: &Config, node: &str) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checks_that_cannot_work_are_reported() {
+        let config =
+            Config::parse("test", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        for (words, expected) in [
+            ("/usr/bin/killall -0 haproxy", Some("names no")),
+            (
+                "/bin/sh,-c,pidof haproxy || systemctl stop keepalived",
+                Some("reports a"),
+            ),
+            ("/usr/bin/systemctl,is-active,nginx", Some("tests a unit")),
+            ("/usr/bin/systemctl,is-active,haproxy", None),
+            ("/usr/sbin/nginx,-t", None),
+        ] {
+            let found = check_problem(
+                &config.groups[0],
+                &Vec::from_iter(words.split(',').map(String::from)),
+            );
+            assert_eq!(
+                found.map(|it| &it[..7]),
+                expected.map(|it| &it[..7]),
+                "{words}"
+            );
+        }
+    }
 
     #[test]
     fn every_setting_that_runs_a_program_as_root_is_covered() {

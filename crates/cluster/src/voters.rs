@@ -70,15 +70,18 @@ fn set_line(document: &mut KdlDocument, keyword: &str, names: &[String], propert
         .insert(above.map_or(0, |at| at + 1), fresh);
 }
 
-fn set_voters(document: &mut KdlDocument, names: &[String], generation: u32, is_manual: bool) {
+fn set_voters(
+    document: &mut KdlDocument,
+    names: &[String],
+    generation: u32,
+    failover: Option<&str>,
+) {
     let mut property = if generation == 0 {
         String::new()
     } else {
         format!(" generation={generation}")
     };
-    if is_manual {
-        property += " failover=\"manual\"";
-    }
+    property.extend(failover.map(|mode| format!(" failover=\"{mode}\"")));
     set_line(document, "voters", names, &property);
 }
 
@@ -109,7 +112,7 @@ pub fn begin(mut document: KdlDocument, config: &Config, voters: &[String]) -> S
         &mut document,
         voters,
         config.voters_generation + 1,
-        config.is_manual_pair(),
+        config.failover().filter(|_| config.is_manual_pair()),
     );
     set_line(
         &mut document,
@@ -154,7 +157,7 @@ pub fn cancel(mut document: KdlDocument, config: &Config, change: &VoterChange) 
         &mut document,
         &config.voters,
         config.voters_generation,
-        config.is_manual_pair(),
+        config.failover().filter(|_| config.is_manual_pair()),
     );
     document
         .nodes_mut()
@@ -238,7 +241,7 @@ pub fn end_joint_stage(
         document,
         &voters,
         config.voters_generation,
-        is_pair && config.manual_failover,
+        config.failover().filter(|_| is_pair),
     );
     document
         .nodes_mut()

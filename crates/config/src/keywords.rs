@@ -22,6 +22,7 @@ pub const ALL: &[&str] = &[
     "dead",
     "device",
     "disk",
+    "effect",
     "failback",
     "failover",
     "fall",

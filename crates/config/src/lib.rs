@@ -92,8 +92,10 @@ pub struct Config {
     pub voters: Vec<String>,
     /// The number of planned changes that led to `voters`.
     pub voters_generation: u32,
-    /// The `voters` line has `failover="manual"`. See [`Config::is_manual_pair`].
+    /// The `voters` line has `failover`. See [`Config::is_manual_pair`].
     pub manual_failover: bool,
+    /// Its value is `"address"`.
+    pub address_failover: bool,
     /// The current or latest planned change of the voters.
     pub voter_change: Option<VoterChange>,
     /// Set if an operator forced the cluster to continue without a quorum.
@@ -340,6 +342,8 @@ pub struct Probe {
     pub fall: u32,
     /// The user that runs an `exec` probe. `None` selects a dynamic user.
     pub user: Option<String>,
+    /// A node that fails this `check` still takes the group if no other does.
+    pub is_last_resort: bool,
 }
 
 /// The protocol and target of a probe.

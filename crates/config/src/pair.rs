@@ -1,8 +1,8 @@
-//! Clusters with two voters: the fence pair (F3) and the manual pair (P2).
+//! Clusters with two voters: the fence pair (F3), the manual pair (P2) and the address pair (A1).
 
 use crate::fields::report;
 use crate::problem::Problem;
-use crate::schema::RawConfig;
+use crate::schema::{RawConfig, RawGroup};
 use crate::{Config, QuorumOverride};
 use hotspare_core::voter_change::ChangeStage;
 
@@ -15,23 +15,43 @@ pub fn check_failover(raw: &RawConfig, problems: &mut Vec<Problem>) {
         .previous_voters
         .as_ref()
         .is_some_and(|previous| previous.names.len() == 2);
-    if failover.value != "manual" {
+    if failover.value == "address" {
+        for group in raw.groups.iter().filter(|group| !has_only_addresses(group)) {
+            let message = format!(
+                "with failover=\"address\", group \"{}\" can have only addresses, routes and checks",
+                group.name.value
+            );
+            let help = "units, data, locks and `attach` must never be active twice; add a witness for them";
+            report(problems, group.name.span, message, help);
+        }
+    }
+    if !["manual", "address"].contains(&failover.value.as_str()) {
         let message = format!("invalid value \"{}\" for `failover`", failover.value);
         report(
             problems,
             failover.span,
             message,
-            "use \"manual\", or omit `failover` for automatic failover",
+            "use \"manual\" or \"address\", or omit `failover` for automatic failover",
         );
     } else if raw.voters.len() != 2 && !was_pair {
         let help = "remove `failover`; to prevent automatic failover, use `hotspare pause`";
         report(
             problems,
             failover.span,
-            "manual failover requires exactly two voters",
+            format!("{} failover requires exactly two voters", failover.value),
             help,
         );
     }
+}
+
+fn has_only_addresses(group: &RawGroup) -> bool {
+    !group.is_lock()
+        && group.units.is_empty()
+        && group.standby_units.is_empty()
+        && group.volumes.is_empty()
+        && group.shared.is_empty()
+        && group.replica.is_none()
+        && group.addresses.iter().all(|it| it.attach.is_none())
 }
 
 impl Config {
@@ -46,10 +66,26 @@ impl Config {
         self.voters.len() == 2 && !is_joint && self.forced.as_ref().is_none_or(all)
     }
 
-    /// P2: whether the primary runs on without its peer, and only an operator takes over from it.
+    /// P2: whether the primary runs on without its peer, and is replaced only by a takeover.
     #[must_use]
     pub fn is_manual_pair(&self) -> bool {
         self.manual_failover && self.has_two_voters()
+    }
+
+    /// A1: whether this is a manual pair whose standby takes over by itself.
+    #[must_use]
+    pub fn is_address_pair(&self) -> bool {
+        self.address_failover && self.has_two_voters()
+    }
+
+    /// Returns the value of `failover` on the `voters` line.
+    #[must_use]
+    pub fn failover(&self) -> Option<&'static str> {
+        self.manual_failover.then_some(if self.address_failover {
+            "address"
+        } else {
+            "manual"
+        })
     }
 
     /// Returns whether one of two voters can vote for both, in a fence pair or a manual pair (F3, F4).
@@ -67,6 +103,48 @@ mod tests {
 
     fn parse(text: &str) -> Result<Config, String> {
         Config::parse("cluster.kdl", text).map_err(|problems| problems.render(false))
+    }
+
+    #[test]
+    fn an_address_pair_has_nothing_that_must_be_exclusive() {
+        let (nodes, _) = include_str!("../../../kdl-examples/three-node.kdl")
+            .split_once("voters ")
+            .unwrap();
+        let address = r#"address "192.0.2.10/24" interface="eth0""#;
+        let parse = |lines: &str| {
+            Config::parse(
+                "test",
+                &format!(
+                    r#"{nodes}voters "alpha" "beta" failover="address"; group "g" {{ candidates "alpha" "beta"; {lines} }}"#
+                ),
+            )
+        };
+        let config = parse(&format!(
+            r#"{address}; check "tcp" "127.0.0.1:80" effect="last-resort""#
+        ))
+        .unwrap();
+        assert!(config.is_address_pair() && config.groups[0].checks[0].is_last_resort);
+
+        let additions = [
+            r#"; unit "a.service""#,
+            r#"; standby-unit "a.service""#,
+            r#"; volume "v" { backing "/dev/a"; }"#,
+            r#" { attach "/bin/a"; }"#,
+        ];
+        for lines in additions
+            .map(|it| format!("{address}{it}"))
+            .into_iter()
+            .chain([String::new()])
+        {
+            assert!(
+                parse(&lines)
+                    .unwrap_err()
+                    .problems
+                    .iter()
+                    .any(|it| it.help.contains("add a witness")),
+                "{lines}"
+            );
+        }
     }
 
     #[test]

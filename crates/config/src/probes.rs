@@ -119,6 +119,12 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
     }
 
     Some(Probe {
+        is_last_resort: crate::rules::parse_choice(
+            "effect",
+            raw.effect.as_ref(),
+            ["ineligible", "last-resort"],
+            problems,
+        ),
         kind: kind?,
         interval,
         timeout,

@@ -121,6 +121,10 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         voters,
         voters_generation,
         manual_failover: raw.failover.is_some(),
+        address_failover: raw
+            .failover
+            .as_ref()
+            .is_some_and(|it| it.value == "address"),
         voter_change,
         forced,
         groups,

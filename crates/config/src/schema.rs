@@ -141,6 +141,7 @@ pub struct RawProbe {
     pub timeout: Option<Spanned<Duration>>,
     pub rise: Option<Spanned<i128>>,
     pub fall: Option<Spanned<i128>>,
+    pub effect: Option<Spanned<String>>,
     pub user: Option<Spanned<String>>,
 }
 
@@ -452,11 +453,9 @@ fn pairs(node: &KdlNode, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, S
 }
 
 fn probe(node: &KdlNode, takes: &'static str, problems: &mut Vec<Problem>) -> RawProbe {
-    check_properties(
-        node,
-        &["interval", "timeout", "rise", "fall", "user"],
-        problems,
-    );
+    let mut properties = vec!["interval", "timeout", "rise", "fall", "user"];
+    properties.extend((node.name().value() == "check").then_some("effect"));
+    check_properties(node, &properties, problems);
     reject_children(node, problems);
     RawProbe {
         span: name_span(node),
@@ -465,6 +464,7 @@ fn probe(node: &KdlNode, takes: &'static str, problems: &mut Vec<Problem>) -> Ra
         timeout: duration_property(node, "timeout", problems),
         rise: integer_property(node, "rise", problems),
         fall: integer_property(node, "fall", problems),
+        effect: property(node, "effect", problems),
         user: property(node, "user", problems),
     }
 }

@@ -145,6 +145,8 @@ pub enum Fault {
     PinMarkIgnored,
     /// V13: a voter merges its peers' registers after a boot.
     NoCatchUp,
+    /// A1: a standby bids alone only if the addresses do not answer.
+    VacancyAssumed,
     /// D1: writes also wait for sets that may have been chosen.
     OnlyChosenCounts,
     /// D3: writes wait for a replica until the voters have dropped it.

@@ -14,6 +14,7 @@
 //! The rules of docs/internals/protocol.md are in `bid` (H0, H1, H7), `hold` (H2, H3, H8), `handover` (H5, H9) and
 //! `request` (operator requests). A lease term that a gate has claimed ends only with [`Input::StopProof`].
 
+mod address_pair;
 mod bid;
 mod copies;
 mod event;
@@ -189,6 +190,7 @@ pub struct Lease {
     faulty: Vec<NodeId>,
     pause: Pause,
     pinning: pin::Pinning,
+    address_pair: Option<address_pair::AddressPair>,
     takeover: Option<forced::Takeover>,
     /// The times of the recent automatic moves that this node decided on.
     moves: VecDeque<Timestamp>,
@@ -266,6 +268,7 @@ impl Lease {
             faulty: Vec::new(),
             pause: Pause::default(),
             pinning: pin::Pinning::default(),
+            address_pair: None,
             takeover: None,
             moves: VecDeque::new(),
             backoff: None,
@@ -380,6 +383,7 @@ impl Lease {
             Input::Pin => self.on_pin_requested(),
             Input::PinStored(is_durable) => self.on_pin_stored(is_durable),
             Input::Takeover { request, from } => self.on_takeover(request, from),
+            Input::Vacant => self.on_vacant(),
             Input::Data(data) => self.on_data(data),
             Input::InSync(set) => self.on_in_sync(set),
             Input::Noted(noted) => self.on_noted(noted),
@@ -397,6 +401,7 @@ impl Lease {
     /// Runs all time-driven transitions.
     fn step(&mut self) {
         self.watch_voters();
+        self.watch_peer();
         self.read_voters();
         self.step_request();
         self.step_expected();

@@ -310,6 +310,15 @@ impl<'a> DrillPlan<'a> {
 
 /// Refuses a fault after which only an operator could move the group.
 fn require_automatic_recovery(config: &Config, what: Fault) -> Result {
+    if config.is_address_pair() {
+        return match what {
+            Fault::Link => Err(not_started(
+                "an address pair does not fail over while the address answers",
+            )
+            .help("Run: hotspare drill power")),
+            _ => Ok(()),
+        };
+    }
     if config.is_manual_pair() && matches!(what, Fault::Power | Fault::Link) {
         return Err(
             not_started("failover is manual, so no node would take over")

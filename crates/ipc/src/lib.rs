@@ -101,6 +101,8 @@ fn write_error(path: &Path, error: &io::Error) -> io::Error {
 pub const FULL: &str =
     "no room here: this node leads as many groups as its `room` allows, and they come first";
 
+/// The [`Trigger`] that is set while a node of an address pair does not hear its peer.
+pub const TAKEOVER: &str = "takeover";
 /// The `state` of a node in maintenance. Older releases match on this text, so it must not change.
 pub const OUT: &str = "out for maintenance until `hotspare back`";
 
@@ -153,6 +155,10 @@ pub enum ControlRequest {
     Start {
         group: String,
         node: Option<String>,
+    },
+    /// None of the group's addresses answers at the moment.
+    Vacant {
+        group: String,
     },
     /// The result of an uplink probe, valid while the connection is open.
     Uplink {

@@ -163,6 +163,7 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
                 closed: Vec::new(),
                 database: database.clone(),
                 migration,
+                adoption: None,
             }
             .plan()
         }

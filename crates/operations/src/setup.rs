@@ -1,12 +1,14 @@
 //! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
 mod addresses;
+mod adopt;
 mod cluster_name;
 mod copy;
 pub(crate) mod data;
 mod database;
 mod findings;
 mod group;
+mod keepalived;
 mod layout;
 mod options;
 mod pair;
@@ -54,6 +56,9 @@ pub fn run(args: Setup) -> Result<Exit> {
     let cluster = SshCluster::default();
     let mut all = gather_facts(options)?;
     copy::add_local_units(options, &mut all)?;
+    if options.args.adopt {
+        options.adoption = Some(adopt::Adoption::check(&cluster, options, &mut all)?);
+    }
     if pair::needs_choice(options, &all) {
         plan(options, &all)?; // No choice would solve these problems.
         pair::choose(options, &mut all, yes)?;
@@ -126,7 +131,7 @@ fn create(
     let disk = pair::plan_disk(options, &draft, existing.is_some())?;
     let ports = PortTest::run(&config, &args.nodes);
     ensure_no_problems(&ports.problems())?;
-    let migration = (!args.data.data.is_empty())
+    let migration = (!args.data.data.is_empty() && !args.adopt)
         .then(|| plan_migration(cluster, &args.data, &draft, &plan.candidates[0], &all))
         .transpose();
     let migration = preparation.check_with(migration)?;
@@ -138,6 +143,7 @@ fn create(
     let summary = render_plan(options, &plan, &all, existing.is_some())
         + &pair::summary(&args.pair, disk.as_ref())
         + &ports.plan()
+        + options.adoption.as_ref().map_or("", |it| &it.summary)
         + &preparation.summary()
         + migration
             .as_ref()
@@ -190,6 +196,7 @@ fn create(
         closed,
         database,
         migration,
+        adoption: options.adoption.clone(),
     };
     rollout.plan().carry_out(cluster)?;
     options

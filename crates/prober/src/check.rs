@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+const ENOEXEC: i32 = 8;
+
 /// The type and target of a check.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Kind {
@@ -76,22 +78,31 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
         Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
             .map(drop)
             .map_err(|error| error.to_string()),
-        Kind::Exec { program, arguments } => {
-            let mut command = Command::new(program);
-            command
-                .args(arguments)
-                .stdin(Stdio::null())
-                .process_group(0);
-            exec(program, command, timeout)
-        }
+        Kind::Exec { program, arguments } => exec(program, arguments, timeout),
     }
 }
 
-fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), String> {
+fn exec(program: &Path, arguments: &[String], timeout: Duration) -> Result<(), String> {
     if is_still_blocked(program, timeout) {
         return Err("an earlier run timed out and cannot be killed".into());
     }
-    let child = spawn_within(command, timeout)
+    let spawn = |mut command: Command| {
+        command
+            .args(arguments)
+            .stdin(Stdio::null())
+            .process_group(0);
+        spawn_within(command, timeout)
+    };
+    let child = spawn(Command::new(program))
+        .or_else(|error| {
+            if error.raw_os_error() != Some(ENOEXEC) {
+                return Err(error);
+            }
+            // As for execvp(3), a file without `#!` is a shell script.
+            let mut shell = Command::new("/bin/sh");
+            shell.arg(program);
+            spawn(shell)
+        })
         .map_err(|error| format!("cannot run the program: {error}"))?;
     match wait_or_abandon(program, child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),

@@ -3,6 +3,7 @@
 //! The client, the agent and the standalone witness share these types. The witness is a small static program, so this
 //! crate must not depend on D-Bus.
 
+pub mod adoption;
 mod facts;
 pub mod footprint;
 mod message;

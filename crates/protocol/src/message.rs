@@ -40,6 +40,8 @@ pub enum NodeRequest {
     },
     /// Returns the public key, after generating a key pair if there is none.
     Key,
+    /// Returns a [`super::adoption::Predecessor`]. Read-only.
+    Predecessor,
     /// Returns the active configuration, or an empty string.
     Read,
     /// Lists the groups for which the node is primary, one per line.

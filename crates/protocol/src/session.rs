@@ -38,6 +38,13 @@ pub enum HostAction {
         subject: String,
         text: Option<String>,
     },
+    /// Disables keepalived, and ends it without letting it remove its addresses.
+    RetireKeepalived,
+    /// Undoes an adoption: adds the addresses, each on its interface, or starts keepalived.
+    Reinstate {
+        keepalived: bool,
+        addresses: Vec<(String, String)>,
+    },
     /// Enables hotspare.target without starting it.
     Enable,
     /// Fails unless these units keep running. Read-only.

@@ -113,6 +113,9 @@ pub enum VolumeAction {
     RevertImage {
         saved: Option<String>,
     },
+    Drbd {
+        step: super::adoption::DrbdStep,
+    },
     /// Records that the restore is complete.
     EndRestore,
 }

@@ -169,7 +169,7 @@ fn assess_group<'a>(
         state,
         successors,
         findings,
-        is_manual: config.is_manual_pair(),
+        failover: config.failover().filter(|_| config.is_manual_pair()),
     };
     assert!(
         assessment.grade() > Protection::Protected || !assessment.successors.is_empty(),

@@ -134,6 +134,9 @@ fn describe(
     let takeover = format!("`hotspare force --takeover-from {primary}`");
 
     match outlook.primary.map(|id| config.node_name(id)) {
+        Some(next) if is_isolated && config.is_address_pair() => format!(
+            "{primary} would keep the addresses, and {next} would take them too unless they still answer"
+        ),
         _ if is_isolated && (config.is_manual_pair() || current.has(Cause::Pinned)) => {
             format!("{primary} would keep running on its own, and no other node would take over")
         }
@@ -142,7 +145,7 @@ fn describe(
                 "no node would take over without {takeover}, because {primary} is pinned{stops}{data}"
             )
         }
-        Some(next) if is_lost && config.is_manual_pair() => format!(
+        Some(next) if is_lost && config.is_manual_pair() && !config.is_address_pair() => format!(
             "manual failover: {next} would take over only after {takeover}, {starts}{data}{restrictions}"
         ),
         Some(next) if next == primary && lost_nodes.is_empty() => {

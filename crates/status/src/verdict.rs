@@ -142,8 +142,8 @@ pub struct Assessment<'a> {
     pub successors: Vec<String>,
     /// The most severe finding comes first.
     pub findings: Vec<Diagnosis>,
-    /// The successors take over only when an operator asks them to.
-    pub is_manual: bool,
+    /// The value of `failover` in a pair that has no third vote.
+    pub failover: Option<&'static str>,
 }
 
 impl Assessment<'_> {
@@ -192,10 +192,10 @@ impl Assessment<'_> {
             return worst.text.clone();
         }
 
-        let mode = if self.is_manual {
-            " (manual failover)"
-        } else {
-            ""
+        let mode = match self.failover {
+            Some("manual") => " (manual failover)",
+            Some(_) => " (if the network splits, both can have the address)",
+            None => "",
         };
         format!(
             "{}, and {} can take over{mode}",

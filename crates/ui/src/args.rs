@@ -418,6 +418,9 @@ pub struct Setup {
         conflicts_with = "by_hand"
     )]
     pub copy_from: Option<String>,
+    /// Take the addresses from the node that has them, stop keepalived, and convert the DRBD resource below --data.
+    #[arg(long, conflicts_with_all = ["by_hand", "database", "disk", "size"])]
+    pub adopt: bool,
     /// Node that only votes.
     #[arg(id = "witness", long = "witness", value_name = "NODE")]
     pub witnesses: Vec<String>,

@@ -19,6 +19,7 @@ mod stack;
 mod storage;
 pub mod suspension;
 mod synced_files;
+pub mod takeover;
 pub mod text;
 mod timers;
 pub mod unit_files;

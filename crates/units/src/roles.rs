@@ -140,7 +140,7 @@ fn yield_target(group: &UnitNames) -> UnitFile {
     .with(ON_REQUEST)
 }
 
-fn path(group: &UnitNames, order: &str, condition: &str, target: &str) -> UnitFile {
+pub fn path(group: &UnitNames, order: &str, condition: &str, target: &str) -> UnitFile {
     new_unit(
         "Lets the unprivileged lease client request a role change by writing a file",
         format!("Watch for requests to start {target}"),

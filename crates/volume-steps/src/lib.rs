@@ -6,6 +6,7 @@ mod context;
 pub mod directories;
 mod directory;
 mod disk;
+pub mod drbd;
 mod export;
 mod image;
 pub mod ownership;
@@ -43,7 +44,7 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
     // A boot, a push or an upgrade can start the daemon at any time.
     let _hold = matches!(
         action,
-        SetAside | SaveImage { .. } | WriteImage { .. } | RevertImage { .. }
+        SetAside | Drbd { .. } | SaveImage { .. } | WriteImage { .. } | RevertImage { .. }
     )
     .then(|| local.hold_replica())
     .transpose()?;
@@ -105,6 +106,7 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
         } => drop(image::check(local, &image)?),
         WriteImage { image, id, .. } => image::write(local, &image, id.as_deref())?,
         RevertImage { saved } => image::revert(local, saved.as_deref())?,
+        Drbd { step } => drbd::run(local, &step)?,
         EndRestore => local.set_restoring(None)?,
     }
     Ok(Value::Null)

@@ -47,7 +47,7 @@ fn other_detection(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
-const BY_OUTCOME: [(&str, Scenario); 28] = [
+const BY_OUTCOME: [(&str, Scenario); 31] = [
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
     ("AcceptIgnoresLease", Scenario::ThreeVoters),
@@ -70,6 +70,7 @@ const BY_OUTCOME: [(&str, Scenario); 28] = [
     ("TakeoverKeepsBallot", Scenario::ManualPair),
     ("SoloOutbidsTakeover", Scenario::ManualPair),
     ("DropForgotten", Scenario::ManualPair),
+    ("VacancyAssumed", Scenario::AddressPair),
     ("PinMarkIgnored", Scenario::Pin),
     ("NoCatchUp", Scenario::RestoredWitness),
     ("SoloSetRecovered", Scenario::Pin),

@@ -4,6 +4,7 @@
 //! mix of faults, which follow protocol messages and can hit one kind of message. An operator acts in between. At the
 //! end a minority fails permanently, and no operator intervenes.
 
+mod address_pair;
 mod client;
 mod faults;
 mod network;
@@ -38,11 +39,12 @@ pub enum Scenario {
     DiskRegrouping,
     Pin,
     ManualPair,
+    AddressPair,
 }
 
 impl Scenario {
     /// Every scenario with its name on the command line.
-    pub const ALL: [(Scenario, &str); 15] = [
+    pub const ALL: [(Scenario, &str); 16] = [
         (Scenario::ThreeVoters, "outcomes-three"),
         (Scenario::FiveVoters, "outcomes-five"),
         (Scenario::FencePair, "outcomes-pair"),
@@ -58,6 +60,7 @@ impl Scenario {
         (Scenario::DiskRegrouping, "outcomes-disk-regroup"),
         (Scenario::Pin, "outcomes-pin"),
         (Scenario::ManualPair, "outcomes-manual"),
+        (Scenario::AddressPair, "outcomes-address"),
     ];
 
     fn has_disk(self) -> bool {

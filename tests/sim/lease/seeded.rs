@@ -631,6 +631,11 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
             "a reverted voter votes with its old register",
         ),
         core(
+            F::VacancyAssumed,
+            "A1",
+            "a firewall between the nodes causes a second holder",
+        ),
+        core(
             F::DiskRepliesUnwritten,
             "Q1",
             "a quorum disk replies before its write has succeeded",

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import packages
 from cluster import REPO, VIP4
+from fixtures.manual import procedure
 from nspawn import Nspawn, sh
 from virtual import Virtual
 
@@ -159,16 +160,7 @@ class Database(ABC):
 
     def procedure(self, heading: str, replacements: dict[str, str] | None = None) -> list[Callable[[], None]]:
         """Returns the steps of a procedure in the manual."""
-        text = (REPO / "docs/database-administration.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-        for old, new in (replacements or {}).items():
-            text = text.replace(old, new)
-
-        def run(names: str, commands: str) -> None:
-            for node in self.nodes:
-                if node.name in names.split(","):
-                    node.succeed(commands, timeout=300)
-
-        return [partial(run, *block) for block in re.findall(r"```sh on=(\S+)\n(.*?)```", text, re.DOTALL)]
+        return procedure("database-administration.md", heading, self.nodes, replacements)
 
     def start_writer(self, machine: Nspawn, hosts: str) -> None:
         self.writers.append(machine)

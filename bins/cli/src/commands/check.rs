@@ -48,6 +48,7 @@ pub fn check(file: &Path) -> Result<Exit> {
         print_notes(active_config::load_admitted(file).err().map(String::from));
     }
     print_caveats(&config);
+    print_notes(hotspare_checks::programs::broken_checks(&config));
     print_notes(hotspare_checks::locations::problems(&config));
     print_notes(hotspare_checks::notes(&config));
 
@@ -99,7 +100,11 @@ fn print_caveats(config: &hotspare_config::Config) {
             "note: {voter} is the only voter, so every group stops when it fails. Use three voters."
         );
     }
-    if config.is_manual_pair() {
+    if config.is_address_pair() {
+        say!(
+            "note: there is no third vote. If the network splits, each half can have the addresses."
+        );
+    } else if config.is_manual_pair() {
         say!(
             "note: failover is manual. If the primary fails, nothing runs until an operator runs `hotspare force \
              --takeover-from NODE`. A cold start needs both nodes."

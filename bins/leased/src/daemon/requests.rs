@@ -113,6 +113,7 @@ impl Daemon {
             }
 
             // Requests of checks and addresses.
+            Request::Vacant { group } => self.note(&group, client, out, |_| Some(Input::Vacant)),
             Request::Uplink { group, good } => self.note(&group, client, out, |run| {
                 Some(run.fitness.record_probe(client.id, good))
             }),

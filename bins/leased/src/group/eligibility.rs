@@ -390,14 +390,22 @@ impl GroupDriver {
     }
 
     fn failed_checks(&self) -> Vec<Reason> {
+        let effect_of = |index: usize| {
+            if self.config.checks[index].is_last_resort {
+                LastResort
+            } else {
+                Ineligible
+            }
+        };
         let evaluate = |index: usize| match self.eligibility.checks.get(&(index + 1)) {
-            Some((_, failure)) => failure
-                .as_ref()
-                .map(|text| Reason::new(Cause::CheckFailed, text)),
+            Some((_, failure)) => failure.as_ref().map(|text| Reason {
+                effect: effect_of(index),
+                ..Reason::new(Cause::CheckFailed, text)
+            }),
             None => {
                 // Checks restart with this daemon, which must not cause a handover.
                 let effect = if is_standby(self.lease.phase()) {
-                    Ineligible
+                    effect_of(index)
                 } else {
                     Warning
                 };

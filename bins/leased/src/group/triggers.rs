@@ -1,7 +1,7 @@
 //! The trigger files through which path units start a group's roles.
 
 use hotspare_config::Group;
-use hotspare_ipc::Trigger;
+use hotspare_ipc::{TAKEOVER, Trigger};
 
 /// Starts the primary role. It is level-triggered.
 const TAKE: &str = "take";
@@ -14,6 +14,7 @@ pub struct Triggers {
     /// `None` for a lock, which has no roles.
     group: Option<String>,
     is_prestarted: bool,
+    is_alone: bool,
 }
 
 impl Triggers {
@@ -21,13 +22,14 @@ impl Triggers {
         Self {
             group: (!group.is_lock()).then(|| group.name.clone()),
             is_prestarted: Trigger::new(&group.name, PRESTART).is_set(),
+            is_alone: Trigger::new(&group.name, TAKEOVER).is_set(),
         }
     }
 
     /// Creates the directories, and cancels a start that a previous instance of this daemon has requested.
     pub fn prepare(&self) {
         let Some(group) = &self.group else { return };
-        for name in [TAKE, YIELD] {
+        for name in [TAKE, YIELD, TAKEOVER] {
             let _ = Trigger::new(group, name).prepare(); // errors are logged on first use
         }
         self.cancel_start();
@@ -55,6 +57,12 @@ impl Triggers {
     pub fn end_prestart(&mut self) {
         if std::mem::take(&mut self.is_prestarted) {
             self.set(PRESTART, false);
+        }
+    }
+
+    pub fn set_alone(&mut self, is_alone: bool) {
+        if std::mem::replace(&mut self.is_alone, is_alone) != is_alone {
+            self.set(TAKEOVER, is_alone);
         }
     }
 

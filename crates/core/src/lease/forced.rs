@@ -98,6 +98,7 @@ impl Lease {
     pub(super) fn yield_to_takeover(&mut self, base: Ballot, refresh: Ballot) {
         let base = base.counter.max(self.config.epoch_floor.0);
         if refresh.counter.saturating_sub(base) >= TAKEOVER_BALLOTS / 2
+            && self.address_pair.is_none()
             && !is_disabled(Fault::SoloOutbidsTakeover)
         {
             self.depose(self.outbidder);

@@ -539,6 +539,11 @@ impl Lease {
             now,
             lease,
         );
+        // A2: the registers of an address pair diverge in a split, and only H6 decides between its holders.
+        let by_majority = match self.address_pair {
+            Some(_) => refresh.promised_by(quorum, now, lease).map(|_| Some(value)),
+            None => by_majority,
+        };
         if refresh.accept.is_none()
             && !prepared_for_handover
             && let Some(current) =

@@ -55,6 +55,8 @@ pub enum Input {
         request: u64,
         from: NodeId,
     },
+    /// None of the group's addresses answers, although this node's network works (A1).
+    Vacant,
     /// The state of the local replicas changed.
     Data(ReplicaState),
     /// The volume requests this in-sync set (D3, D4).

@@ -139,13 +139,14 @@ impl Lease {
         Quorum {
             majority: self.majority(),
             required,
-            solo: None,
+            solo: self.may_bid_alone().then_some(self.config.me),
         }
     }
 
     /// Returns the quorum for the holder's renewals and refreshes (P1).
     pub(super) fn holder_quorum(&self) -> Quorum {
-        let is_claimed = self.is_claimed() || is_disabled(Fault::SoloBeforeClaim);
+        let is_claimed =
+            self.is_claimed() || self.address_pair.is_some() || is_disabled(Fault::SoloBeforeClaim);
         let is_solo = is_claimed && (self.pinning.is_manual || self.relies_on_pin());
         Quorum {
             solo: is_solo.then_some(self.config.me),

@@ -7,6 +7,9 @@ use crate::id::{Epoch, Incarnation, NodeId};
 use crate::message::{FromVoter, LiveLease, PeerMessage, Refusal, SendTime, ToVoter};
 use crate::time::Timestamp;
 
+/// The interval of hellos while an address pair may have two holders.
+const HEALING_INTERVAL: std::time::Duration = std::time::Duration::from_millis(150);
+
 /// The latest replies of one voter.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct VoterView {
@@ -391,7 +394,11 @@ impl Lease {
     /// refuse a switchover to a node that already reports itself ready.
     pub(super) fn send_hello(&mut self) {
         let timetable = self.config.timetable;
-        let every = timetable.hello_every() * if self.is_idle_lock() { 3 } else { 1 };
+        let every = if self.is_alone() {
+            HEALING_INTERVAL
+        } else {
+            timetable.hello_every() * if self.is_idle_lock() { 3 } else { 1 }
+        };
         let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired())
             .then_some(self.incarnation);
         if self.now.boot < self.next_hello.boot && ready.is_some() == self.advertised_ready {

@@ -354,6 +354,9 @@ impl World {
             NodeRequest::Restarts { .. } => reply = json!(0),
             NodeRequest::Check { .. } | NodeRequest::Record { .. } => {}
             NodeRequest::Host { act } => match act {
+                HostAction::RetireKeepalived | HostAction::Reinstate { .. } => {
+                    unreachable!("no plan here adopts")
+                }
                 HostAction::StopGroup { .. } => self.set_standby(node, false),
                 HostAction::StartGroup { .. } => self.set_standby(node, true),
                 HostAction::Configure { before, text } => {
@@ -438,6 +441,7 @@ impl World {
             "{node}: {action:?} while the replica runs"
         );
         match action {
+            Drbd { .. } => unreachable!("no plan here adopts"),
             Survey => {
                 let identity = DiskIdentity {
                     device: disk.device,

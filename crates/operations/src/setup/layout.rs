@@ -37,6 +37,12 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
             .any(|unit| all[name].active.contains(unit))
     });
     candidates.sort_by_key(|name| Some(name) != args.copy_from.as_ref());
+    candidates.sort_by_key(|name| {
+        options
+            .adoption
+            .as_ref()
+            .is_some_and(|it| it.source != *name)
+    });
     if candidates.len() < 2 {
         let there = if candidates.is_empty() {
             "no node".into()
@@ -104,10 +110,10 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
         if let Some(ip) = facts
             .taken
             .first()
-            .filter(|_| !all.values().any(|facts| facts.runs))
+            .filter(|_| !args.adopt && !all.values().any(|facts| facts.runs))
         {
             problems.push(format!(
-                "{ip} is already in use (seen from {name}); release it or choose another address"
+                "{ip} is already in use (seen from {name}); release it, choose another address, or add --adopt"
             ));
         }
         if candidates.contains(name) {

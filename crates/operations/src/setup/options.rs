@@ -19,6 +19,7 @@ pub struct SetupOptions {
     pub args: Setup,
     outage_budget: Option<Duration>,
     pub probes: Vec<ProbeLine>,
+    pub adoption: Option<super::adopt::Adoption>,
     pub preparation: super::copy::Preparation,
     /// The ssh destination that was given for each node.
     pub destinations: BTreeMap<String, String>,
@@ -34,6 +35,7 @@ impl SetupOptions {
                 .transpose()?,
             probes: ProbeLine::parse_all(&args.group)?,
             destinations: BTreeMap::new(),
+            adoption: None,
             preparation: Default::default(),
             args,
         })
@@ -63,9 +65,10 @@ impl SetupOptions {
         })
     }
 
-    /// Returns the group's lines for `--outage-budget`, `--hostname`, `--addresses-first`, `--probe` and `--uplink`.
+    /// Returns the group's lines for the options that are settings or checks.
     pub fn setting_lines(&self) -> impl Iterator<Item = String> {
         let lines = [
+            self.args.group.failback.then(|| "failback \"auto\"".into()),
             self.outage_budget
                 .map(|budget| format!("outage-budget \"{}s\"", budget.as_millis() as f64 / 1e3)),
             self.args
@@ -124,7 +127,7 @@ impl SetupOptions {
         let has_majority =
             |config: &Config| !config.is_manual_pair() && config.fenceable().next().is_none();
         is_plain
-            && !args.pair.manual_failover
+            && super::pair::failover(&args.pair).is_none()
             && running.iter().all(has_majority)
             && all.values().all(|it| it.suspension_obstacle.is_none())
     }
@@ -176,6 +179,9 @@ impl SetupOptions {
             .as_ref()
             .filter(|_| groups().all(|it| it.hostname != self.args.group.hostname));
         missing.extend(hostname.map(|name| format!("`hostname {}`", quoted(name))));
+        if self.args.group.failback && !groups().any(|group| group.failback) {
+            missing.push("`failback \"auto\"`".into());
+        }
         if self.args.group.addresses_first && !groups().any(|group| group.addresses_first) {
             missing.push("`address-order \"first\"`".into());
         }

@@ -16,7 +16,8 @@ const CHOICES: &str = "cannot tell a failure from a partition. Choose one of the
   1. Witness: Add a third machine to the command. A small rented server, a router or a NAS will do.
   2. Quorum disk: An empty shared SCSI disk or iSCSI LUN has the third vote (--quorum-disk DEVICE).
   3. Power fencing: Each node can power off the other, for example by IPMI (see fencing.md and --by-hand).
-  4. Manual failover: When the primary fails, you take over with one command (--manual-failover).";
+  4. Manual failover: When the primary fails, you take over with one command (--manual-failover).
+  5. Address only: Failover is automatic, but both nodes can have the address in a split (--address-failover).";
 
 const FENCING: &str = "no changes were made: fence devices are configured manually\nRepeat the command with --by-hand, \
                        and add a `fence` line to each node (see \"Run two nodes without a witness\" in fencing.md).";
@@ -26,10 +27,18 @@ enum Choice {
     Witness(String),
     QuorumDisk(String),
     ManualFailover,
+    AddressFailover,
 }
 
 fn is_chosen(pair: &PairOptions) -> bool {
-    pair.quorum_disk.is_some() || pair.manual_failover
+    pair.quorum_disk.is_some() || failover(pair).is_some()
+}
+
+/// Returns the value for `failover` on the `voters` line.
+pub fn failover(pair: &PairOptions) -> Option<&'static str> {
+    pair.manual_failover
+        .then_some("manual")
+        .or(pair.address_failover.then_some("address"))
 }
 
 /// Refuses the options for a pair with any other number of nodes.
@@ -37,7 +46,7 @@ pub fn check_count(pair: &PairOptions, nodes: &[String]) -> Result {
     if is_chosen(pair) && nodes.len() != 2 {
         fail!(
             Usage,
-            "--quorum-disk and --manual-failover need exactly two nodes"
+            "--address-failover, --quorum-disk and --manual-failover need exactly two nodes"
         );
     }
     Ok(())
@@ -61,6 +70,7 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode, yes: bool) -> R
         Choice::Witness(destination) => add_witness(options, all, destination)?,
         Choice::QuorumDisk(device) => options.args.pair.quorum_disk = Some(device),
         Choice::ManualFailover => options.args.pair.manual_failover = true,
+        Choice::AddressFailover => options.args.pair.address_failover = true,
     }
     Ok(())
 }
@@ -72,12 +82,13 @@ fn read_choice(mut ask: impl FnMut(&str) -> Result<String>) -> Result<Choice> {
             .filter(|text| !text.is_empty())
             .ok_or_else(cancelled)
     };
-    match answer(&format!("Two machines {CHOICES}\nChoice [1-4]:"))?.as_str() {
+    match answer(&format!("Two machines {CHOICES}\nChoice [1-5]:"))?.as_str() {
         "1" => answer("SSH destination of the witness:").map(Choice::Witness),
         "2" => answer("Device, such as /dev/disk/by-id/wwn-0x6001405a1b2c3d4e:")
             .map(Choice::QuorumDisk),
         "3" => Err(Failure::new(Exit::Config, FENCING)),
         "4" => Ok(Choice::ManualFailover),
+        "5" => Ok(Choice::AddressFailover),
         _ => Err(cancelled()),
     }
 }
@@ -110,8 +121,8 @@ pub fn check_existing(pair: &PairOptions, config: &Config) -> Result {
     {
         return Err(other_disk(device));
     }
-    if pair.manual_failover && !config.is_manual_pair() {
-        refuse!("the existing {PATH} has no manual failover; omit --manual-failover");
+    if let Some(mode) = failover(pair).filter(|mode| config.failover() != Some(mode)) {
+        refuse!("the existing {PATH} has no {mode} failover; omit --{mode}-failover");
     }
     Ok(())
 }
@@ -150,17 +161,19 @@ pub fn plan_disk(
 
 /// Returns the lines that go between the nodes and the first group. A quorum disk votes by default.
 pub fn render(pair: &PairOptions, nodes: &[String], disk: &str) -> String {
-    match &pair.quorum_disk {
-        Some(device) => line(disk, device),
-        None if pair.manual_failover => {
-            format!("voters {} failover=\"manual\"\n", quoted_list(nodes))
-        }
-        None => String::new(),
+    match (&pair.quorum_disk, failover(pair)) {
+        (Some(device), _) => line(disk, device),
+        (None, Some(mode)) => format!("voters {} failover=\"{mode}\"\n", quoted_list(nodes)),
+        (None, None) => String::new(),
     }
 }
 
 /// Describes the choice for the confirmation prompt.
 pub fn summary(pair: &PairOptions, disk: Option<&DiskPlan>) -> String {
+    if pair.address_failover {
+        return "There is no third vote: if the network splits, each half can have the address.\n"
+            .into();
+    }
     if pair.manual_failover {
         return "Failover is manual: a failed primary is replaced only by `hotspare force \
                 --takeover-from`.\n"
@@ -176,12 +189,14 @@ mod tests {
     const MANUAL: PairOptions = PairOptions {
         quorum_disk: None,
         manual_failover: true,
+        address_failover: false,
     };
 
     fn with_disk(device: &str) -> PairOptions {
         PairOptions {
             quorum_disk: Some(device.into()),
             manual_failover: false,
+            address_failover: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Turns the values of `--probe` and `--uplink` into lines of the configuration.
+//! Turns the values of `--probe`, `--uplink` and `--check` into lines of the configuration.
 
 use hotspare_cluster::lines::quoted_list;
 use hotspare_config::{Config, Group, quoted};
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 const TYPES: [&str; 4] = ["http", "tcp", "ping", "exec"];
 
-/// A valid `probe` or `uplink` line.
+/// A valid `probe`, `uplink` or `check` line.
 pub struct ProbeLine {
     pub text: String,
     /// A group that has only this check.
@@ -19,18 +19,18 @@ pub struct ProbeLine {
 
 impl ProbeLine {
     pub fn parse_all(options: &GroupOptions) -> Result<Vec<ProbeLine>> {
-        let probes = options
-            .probe
-            .iter()
-            .map(|value| ProbeLine::parse("probe", value));
-        probes
-            .chain(
-                options
-                    .uplink
-                    .iter()
-                    .map(|value| ProbeLine::parse("uplink", value)),
-            )
-            .collect()
+        [
+            ("probe", &options.probe),
+            ("uplink", &options.uplink),
+            ("check", &options.check),
+        ]
+        .into_iter()
+        .flat_map(|(keyword, values)| {
+            values
+                .iter()
+                .map(move |value| ProbeLine::parse(keyword, value))
+        })
+        .collect()
     }
 
     /// Validates `value` by the rules of the configuration, in a minimal cluster.
@@ -65,6 +65,11 @@ impl ProbeLine {
                 .uplinks
                 .iter()
                 .all(|uplink| group.uplinks.contains(uplink))
+            && self
+                .group
+                .checks
+                .iter()
+                .all(|check| group.checks.contains(check))
     }
 }
 
@@ -79,11 +84,22 @@ fn render(keyword: &str, value: &str) -> Result<String, &'static str> {
         words.pop();
     }
 
+    if keyword == "check" {
+        settings += " effect=\"last-resort\"";
+        if matches!(&words[..], [unit] if !unit.contains(['/', ':']) && unit.parse::<IpAddr>().is_err())
+        {
+            words.splice(
+                ..0,
+                ["/usr/bin/systemctl", "is-active", "--quiet"].map(String::from),
+            );
+        }
+    }
+
     let kind = match words.first().map_or("", String::as_str) {
         word if TYPES.contains(&word) => None,
         word if word.starts_with('/') => Some("exec"),
         word if word.starts_with("http://") || word.starts_with("https://") => Some("http"),
-        word if keyword == "uplink" && word.parse::<IpAddr>().is_ok() => Some("ping"),
+        word if keyword != "probe" && word.parse::<IpAddr>().is_ok() => Some("ping"),
         word if word.contains(':') => Some("tcp"),
         _ => {
             return Err(

@@ -58,6 +58,7 @@ pub fn render_group(options: &SetupOptions, plan: &Layout, all: &FactsByNode) ->
         .units
         .iter()
         .for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
+    text.extend(options.adoption.iter().map(|it| it.volume_lines.as_str()));
     text + &addresses::render(options, &plan.candidates, all) + "}\n"
 }
 

@@ -1,6 +1,7 @@
 //! The steps that turn the checked hosts into a cluster, and those that undo it.
 
 use super::FactsByNode;
+use super::adopt::Adoption;
 use hotspare_cluster::migration::{Migration, reclaim};
 use hotspare_cluster::procedure::{Cluster, Condition, Plan};
 use hotspare_cluster::volume::ClusterVolume;
@@ -22,6 +23,7 @@ pub struct Deployment {
     /// The unit of `--database`.
     pub database: Option<String>,
     pub migration: Option<Migration>,
+    pub adoption: Option<Adoption>,
 }
 
 impl Deployment {
@@ -30,6 +32,26 @@ impl Deployment {
         self.migration
             .as_ref()
             .map_or(&self.candidates[0], |migration| &migration.source)
+    }
+
+    fn adopts_data(&self) -> bool {
+        self.adoption.as_ref().is_some_and(|it| it.has_data)
+    }
+
+    /// Keeps the standbys from winning against the node that has the adopted addresses, and returns them.
+    fn hold_standbys(&self, plan: &mut Plan) -> &[String] {
+        let is_needed = self
+            .adoption
+            .as_ref()
+            .is_some_and(|it| !it.is_committed && !it.has_data);
+        let Some(config) = parse(&self.text).ok().filter(|_| is_needed) else {
+            return &[];
+        };
+        let standbys = &self.candidates[1..];
+        standbys
+            .iter()
+            .for_each(|node| plan.stop_standby(node, &config.groups[0].name, false));
+        standbys
     }
 
     fn others(&self) -> impl Iterator<Item = &String> {
@@ -54,7 +76,9 @@ impl Deployment {
     /// it stays read-only.
     fn withdraw(&self, node: &String) -> NodeRequest {
         let is_source = node == self.source();
-        let units = self.facts[node].running.clone();
+        let mut units = self.facts[node].running.clone();
+        units.retain(|_| !self.adopts_data()); // They start when DRBD is back.
+
         let database = self.database.clone().filter(|_| is_source);
         let text = self.facts[node]
             .text
@@ -85,7 +109,8 @@ impl Deployment {
                 .chain(group.replica.iter().map(|it| &it.unit))
         });
         units.all(|unit| self.facts[self.source()].installed.contains(unit))
-            && config.volumes().count() == self.migration.iter().count()
+            && config.volumes().count()
+                == usize::from(self.migration.is_some() || self.adopts_data())
             && groups().flat_map(|group| &group.replica).count() == self.database.iter().count()
             && groups().all(|group| group.shared.is_empty())
     }
@@ -116,7 +141,8 @@ impl Deployment {
                 .into_iter()
                 .for_each(|it| plan.run(node, it))
         };
-        if self.migration.is_none() && self.database.is_none() {
+        let mut held: &[String] = &[];
+        if self.migration.is_none() && self.database.is_none() && self.adoption.is_none() {
             // The service keeps running until the group has a primary. The preferred node starts first, so that it wins.
             plan.commit_with(source, commit);
             [source]
@@ -139,6 +165,11 @@ impl Deployment {
                     volume.request(source, VolumeAction::SetAside),
                 ];
             }
+            held = self.hold_standbys(&mut plan);
+            if let Some(adoption) = &self.adoption {
+                commit.finish =
+                    adoption.prepare(&mut plan, &self.text, &self.facts[source].running);
+            }
             commit.finish.extend(self.start(source));
             plan.commit_with(source, commit);
         }
@@ -154,6 +185,10 @@ impl Deployment {
                 .others(source)
                 .for_each(|node| volume.run(&mut plan, node, VolumeAction::SetAside));
             migration.initial_sync(&mut plan);
+        }
+        held.iter().for_each(|node| plan.resume(node));
+        if let Some(adoption) = &self.adoption {
+            adoption.convert_standby(&mut plan, &self.text, &self.candidates);
         }
         if self.database.is_some() {
             let in_sync = Condition::DatabaseInSync {
@@ -182,6 +217,7 @@ impl Deployment {
             !self.facts[source].runs && self.facts.values().all(|facts| facts.knows_no_primary);
         if is_new
             && self.is_described_by_options()
+            && self.adoption.as_ref().is_none_or(|it| !it.is_committed)
             && self
                 .migration
                 .as_ref()
@@ -191,6 +227,13 @@ impl Deployment {
                 .others()
                 .map(|node| (node.clone(), self.withdraw(node)))
                 .collect();
+            if let Some(adoption) = &self.adoption {
+                plan.cleanup.extend(
+                    self.candidates[1..]
+                        .iter()
+                        .map(|node| (node.clone(), adoption.reinstate(node))),
+                );
+            }
             plan.reversal = Some(Box::new(move |cluster| self.reverse(cluster)));
         }
         plan.keeps_early_steps = plan.cleanup.is_empty();
@@ -241,6 +284,9 @@ impl Deployment {
             .partition(|node| self.candidates.contains(node));
         for node in standbys.into_iter().chain([source]).chain(witnesses) {
             plan.run(node, self.withdraw(node));
+        }
+        if let Some(adoption) = &self.adoption {
+            adoption.reverse(&mut plan, &self.text, &self.facts[source].running);
         }
         plan.run(
             source,

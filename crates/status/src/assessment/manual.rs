@@ -57,7 +57,9 @@ pub fn advise_takeover(
         return finding;
     };
 
-    let mode = if is_manual {
+    let mode = if snapshot.config.is_address_pair() {
+        "address failover waits until no address answers (journalctl -u 'cluster-takeover*')"
+    } else if is_manual {
         "manual failover"
     } else {
         "pinned"

@@ -57,8 +57,8 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
         "catching_up": state.primary().and_then(|primary| primary.catching_up.as_ref()),
     });
 
-    if assessment.is_manual {
-        answer["failover"] = "manual".into();
+    if let Some(mode) = assessment.failover {
+        answer["failover"] = mode.into();
     } else if state
         .primary()
         .is_some_and(|primary| primary.has(Cause::Pinned))

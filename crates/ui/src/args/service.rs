@@ -25,6 +25,12 @@ pub struct GroupOptions {
     /// Prefer nodes on which this check of the network passes: an address to ping, or a check as for --probe. Repeatable.
     #[arg(long, value_name = "CHECK")]
     pub uplink: Vec<String>,
+    /// Prefer nodes on which this unit runs, or on which a check as for --probe passes. Repeatable.
+    #[arg(long, value_name = "UNIT|CHECK")]
+    pub check: Vec<String>,
+    /// Switch back to the preferred node when it has recovered.
+    #[arg(long)]
+    pub failback: bool,
 }
 
 #[derive(Debug, Default, Args)]
@@ -35,6 +41,10 @@ pub struct PairOptions {
     /// With two nodes: use no third voter, and take over from a failed primary only by a command.
     #[arg(long, conflicts_with = "witness")]
     pub manual_failover: bool,
+    /// With two nodes and only addresses: fail over without a third voter. If the network splits, each half can have
+    /// the addresses.
+    #[arg(long, conflicts_with_all = ["witness", "manual_failover", "quorum_disk"])]
+    pub address_failover: bool,
 }
 
 #[derive(Debug, Default, Args)]

@@ -83,7 +83,11 @@ impl World {
         )
         .with_pause(machine.pause)
         .with_suspension(self.suspends)
-        .with_manual_failover(self.scenario == Scenario::ManualPair)
+        .with_manual_failover(matches!(
+            self.scenario,
+            Scenario::ManualPair | Scenario::AddressPair
+        ))
+        .with_address_failover(self.scenario == Scenario::AddressPair)
         .with_pin(machine.live.cached_pin.unwrap_or(machine.pin), false);
         let live = &mut machine.live;
         let claimed = live.running.is_some() && !self.is_lock;

@@ -45,6 +45,7 @@ impl Scenario {
                 &[Partition, Freeze, DiskPath, DiskProcessRestarts]
             }
             Scenario::Pin => &[Partition, Freeze, Pin, Resume, Request, Takeover],
+            Scenario::AddressPair => &[Partition, Freeze, Request],
             Scenario::ManualPair => &[Partition, Freeze, Request, Takeover],
             _ => &[],
         }

@@ -17,6 +17,9 @@ impl World {
         self.expect_voters();
         self.expect_primary();
         self.replicate(None);
+        if self.scenario == Scenario::AddressPair {
+            return self.exercise_address_pair();
+        }
         let procedure: Option<fn(&mut World)> = match self.scenario {
             Scenario::FencePair => Some(World::break_voter_of_pair),
             Scenario::Force => Some(World::force),
@@ -29,7 +32,7 @@ impl World {
             }
             Scenario::QuorumDisk => Some(World::exercise_disk),
             Scenario::Pin | Scenario::ManualPair => Some(World::exercise_pin),
-            Scenario::ThreeVoters | Scenario::VoterChange => None,
+            Scenario::ThreeVoters | Scenario::VoterChange | Scenario::AddressPair => None,
         };
         if self.scenario == Scenario::VoterChange && self.rng.one_in(2) {
             self.hurry_voter_change();

@@ -35,6 +35,9 @@ impl World {
             self.stats.events < STEPS_MAX,
             "no_spin: timers or messages without end"
         );
+        if self.may_have_two_holders() {
+            return;
+        }
         let mut active = [None; 2];
         for machine in self.active() {
             if let Some(other) = active[self.machines[machine].group].replace(machine) {
@@ -79,7 +82,10 @@ impl World {
             "no_stale_promotion: machine {machine} lacks acknowledged writes"
         );
         let last = std::mem::replace(&mut self.last_epoch[self.machines[machine].group], epoch);
-        assert!(epoch > last, "epochs_grow: epoch {epoch} follows {last}");
+        assert!(
+            epoch > last || self.scenario == super::Scenario::AddressPair,
+            "epochs_grow: epoch {epoch} follows {last}"
+        );
     }
 
     /// Checks a page that is about to be published, if it would thaw a group.

@@ -165,6 +165,7 @@ pub enum Event {
     StartDaemons(usize),
     Takeover(usize),
     Contest,
+    ProbeAddress,
     /// `record` is `None` if the write has failed.
     PinStored {
         machine: usize,
@@ -217,6 +218,8 @@ pub struct World {
     pub last_epoch: [Epoch; 2],
     /// A running lease term that an operator has wrongly declared dead. Its writes are given up.
     pub written_off: Option<Incarnation>,
+    /// Until then, an address pair's probes do not reach the other node.
+    pub split_until: u64,
     pub stats: Stats,
     pub trace: Option<Vec<String>>,
     events: BTreeMap<(u64, u64), Event>,
@@ -228,7 +231,7 @@ impl World {
         let mut rng = Rng::new(seed);
         let (founders, successors): (usize, &[usize]) = match (scenario, rng.below(6)) {
             (Scenario::FiveVoters, _) | (Scenario::Pin, 0) => (5, &[]),
-            (Scenario::FencePair | Scenario::ManualPair, _) => (2, &[]),
+            (Scenario::FencePair | Scenario::ManualPair | Scenario::AddressPair, _) => (2, &[]),
             (Scenario::Force, 0) => (7, &[]),
             (Scenario::VoterChange, 0) => (3, &[0, 1, 2, 3, 4]),
             (Scenario::VoterChange, 1) => (5, &[0, 1, 4]),
@@ -248,7 +251,8 @@ impl World {
         );
         let is_lock = scenario == Scenario::Lock || (scenario == Scenario::Force && rng.one_in(2));
         let groups = if scenario.has_two_groups() { 2 } else { 1 };
-        let has_data = !is_lock && groups == 1 && rng.one_in(2);
+        let has_data =
+            !is_lock && groups == 1 && rng.one_in(2) && scenario != Scenario::AddressPair;
         let candidates =
             2 + usize::from((is_plain || scenario == Scenario::Regrouping) && rng.one_in(3));
         let regrouped = if groups == 2 {
@@ -290,6 +294,7 @@ impl World {
             faults: None,
             last_epoch: [Epoch(0); 2],
             written_off: None,
+            split_until: 0,
             stats: Stats::default(),
             trace: trace.then(Vec::new),
             events: BTreeMap::new(),
@@ -463,6 +468,7 @@ impl World {
             Event::Resend(packet) => self.network.in_flight.push(*packet),
             Event::Boot(machine) => self.boot(machine),
             Event::Revive(machine) => self.revive(machine),
+            Event::ProbeAddress => self.probe_address(),
             Event::Contest => self.contest(),
             Event::Takeover(machine) => self.take_over_if_off(machine),
             Event::PinStored {

@@ -227,7 +227,7 @@ fn describe_outlook(
     let name = config.node_name(successor);
     let budget = messages::span(group.outage_budget);
     let takeover = match outlook.obstacles.get(&successor) {
-        _ if config.is_manual_pair() => {
+        _ if config.is_manual_pair() && !config.is_address_pair() => {
             format!("manual failover: {name} would take over after {takeover}")
         }
         None if config.fence_votes() => format!("{name} would take over once {me} is fenced"),
