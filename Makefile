@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -15,7 +15,7 @@ describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*
 help:    ## List the targets
 	@$(call describe,Everyday,demo test check fix unit lab help)
 	@$(call describe,Building and installing,build install uninstall deb witness book tools)
-	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice torture torture-disk torture-db)
+	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice soak torture torture-disk torture-db)
 	@$(call describe,Protocol verification,sim sim-volume faults proof model mutants fuzz)
 	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench)
 demo:    ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
@@ -80,6 +80,8 @@ matrix: vmtools ## Run the workloads through their faults and update docs/matrix
 	vm-tests/run --matrix $(TABLE) $(if $(FAULTS),--faults $(FAULTS)) $(if $(LABS),--labs $(LABS)) $(NAME)
 matrix-slice: labtools ## Run a short selection of the matrix
 	vm-tests/run --matrix $(SLICE)
+soak: labtools ## Run everyday events on one long-lived cluster: EVENTS=100 SEED=7
+	EVENTS=$(or $(EVENTS),100) SEED=$(or $(SEED),$$RANDOM) vm-tests/run soak
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
 	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
 torture-disk: vmtools ## Inject power failures and disk restores under random writes: MINUTES=60 SEED=7

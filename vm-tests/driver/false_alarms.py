@@ -20,13 +20,19 @@ COMPARE = """! systemctl -q is-active hotspare-footprint || {
 cd /var/lib/hotspare-footprint; touch request; while [ -e request ]; do sleep 0.2; done; }"""
 
 
+def status_alarms(cluster: dict) -> list[str]:
+    found: list[str] = []
+    for finding in (it for answer in cluster["answers"] for it in answer["findings"]):
+        is_about_host = finding["reported"] in HOST_CAUSES or any(f"{it}: " in finding["text"] for it in HOST_SUBJECTS)
+        found += [] if is_about_host else ["; ".join([finding["text"], *finding["reasons"], *finding["actions"][:1]])]
+    return found
+
+
 def alarms(node: Nspawn) -> list[str]:
     found = [f"{it['what']}: {it['text']}" for it in json.loads(node.succeed(SAMPLE)) if it["what"] not in HOST_SUBJECTS]
     status = json.loads(node.execute("hotspare status --json 2>/dev/null")[1])
     for cluster in status if isinstance(status, list) else [status]:
-        for finding in (it for answer in cluster["answers"] for it in answer["findings"]):
-            is_about_host = finding["reported"] in HOST_CAUSES or any(f"{it}: " in finding["text"] for it in HOST_SUBJECTS)
-            found += [] if is_about_host else ["; ".join([finding["text"], *finding["reasons"]])]
+        found += status_alarms(cluster)
     return [f"{node.name}: {text}" for text in found]
 
 

@@ -56,6 +56,8 @@ pub enum Action {
     Prove,
     /// Regenerate all units from the active configuration (hotspare-refresh.service).
     Refresh,
+    /// Clear the failed state of the units that a lost lease has stopped.
+    Reset,
     /// Stop a group's units on a standby, or move them into its slice on the primary (hotspare-strays.service).
     Strays,
     /// Report that the group has started.

@@ -16,6 +16,7 @@ mod premount;
 mod prove;
 mod remnants;
 mod replica;
+mod reset;
 mod restart;
 mod retry;
 mod seal;
@@ -70,6 +71,7 @@ pub fn main() -> ExitCode {
         Action::Enter => enter::run(&args.group),
         Action::Leave => leave::run(&args.group),
         Action::Refresh => prove::refresh(),
+        Action::Reset => reset::run(&args.group),
         Action::Strays => strays::handle_reported(),
         Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),
         Action::GiveUp => give_up(&args.group),

@@ -1,9 +1,11 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
 use hotspare_daemon::{say, say_error};
-use hotspare_ipc::{ControlReply, ControlRequest, Role};
+use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 use hotspare_os::prelude::*;
+use hotspare_os::{paths, wait};
+use std::time::Duration;
 
 /// The progress of the group's start on the new primary.
 #[derive(Debug)]
@@ -11,6 +13,26 @@ enum Progress {
     Starting(String),
     Up,
     Failed(Failure),
+}
+
+/// Repeats a request once if the lease client has been reloaded meanwhile, which closes its connections.
+fn through_reload<T>(group: &str, mut request: impl FnMut() -> Result<T>) -> Result<T> {
+    let opened = || {
+        std::fs::metadata(paths::LEASED)
+            .and_then(|it| it.modified())
+            .ok()
+    };
+    let before = opened();
+    request().or_else(|failure| {
+        let is_settled = |it: GroupStatus| it.holder.is_some() && it.stopping.is_none();
+        let is_back = before.is_some()
+            && failure.exit != Exit::NoPerm
+            && wait::until(Duration::from_secs(2), 50, || opened() != before)
+            && wait::until(Duration::from_secs(120), 200, || {
+                group_status(group).is_some_and(is_settled)
+            });
+        if is_back { request() } else { Err(failure) }
+    })
 }
 
 /// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.
@@ -28,9 +50,25 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit> {
         );
     }
 
-    let reply = call(&ControlRequest::Switchover {
-        group: group.clone(),
-        to: to.clone(),
+    let before = group_status(&group).map(|status| status.epoch);
+    let mut is_repeated = false;
+    let reply = through_reload(&group, || {
+        // The first request may have taken effect, and another would switch back.
+        let now = std::mem::replace(&mut is_repeated, true)
+            .then(|| group_status(&group))
+            .flatten();
+        match now
+            .filter(|it| Some(it.epoch) != before)
+            .and_then(|it| it.holder)
+        {
+            Some(holder) => Ok(ControlReply::Done {
+                text: format!("{holder} is now primary"),
+            }),
+            None => call(&ControlRequest::Switchover {
+                group: group.clone(),
+                to: to.clone(),
+            }),
+        }
     })
     .help("Run `hotspare status` to see where the group is before you try again.")?;
     // The primary does not count itself among the eligible successors.
@@ -73,22 +111,24 @@ pub fn switchover_to(group: String, to: String) -> Result<Exit> {
 /// Waits until `group` is up on `to`, by default its holder. `moved` describes the completed handover.
 pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Result<Exit> {
     let mut message = String::new();
-    let reply = follow(
-        &ControlRequest::Start {
-            group: group.clone(),
-            node: to,
-        },
-        |reply| match progress(&group, reply) {
-            Progress::Starting(what) => {
-                if what != message {
-                    say_error!("hotspare: {moved}; {what}");
-                    message = what;
+    let reply = through_reload(&group, || {
+        follow(
+            &ControlRequest::Start {
+                group: group.clone(),
+                node: to.clone(),
+            },
+            |reply| match progress(&group, reply) {
+                Progress::Starting(what) => {
+                    if what != message {
+                        say_error!("hotspare: {moved}; {what}");
+                        message = what;
+                    }
+                    None
                 }
-                None
-            }
-            end => Some(end),
-        },
-    );
+                end => Some(end),
+            },
+        )
+    });
 
     // Not a temporary failure: a retry would switch the group back.
     let end = reply

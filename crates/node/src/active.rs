@@ -179,6 +179,7 @@ pub fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config:
         .chain(&mut wanted.volumes)
         .for_each(|volume| volume.backings.clear());
     running.sync_paths.clone_from(&wanted.sync_paths);
+    running.candidates.clone_from(&wanted.candidates);
     running != wanted
 }
 

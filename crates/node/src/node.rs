@@ -117,7 +117,8 @@ pub fn startup_problem() -> Option<String> {
             .all(|kept| !kept.exists())
     {
         return Some(format!(
-            "this host is not in a cluster; run `hotspare setup` or create {PATH}"
+            "this host is not in a cluster; run `hotspare setup` or create {PATH}. If it was reinstalled, run \
+             `hotspare replace-node` on another node instead"
         ));
     }
     let config = config()?;

@@ -89,7 +89,16 @@ fn evacuate(status: &NodeStatus) -> Result {
         .iter()
         .filter(|group| matches!(group.role, Role::Primary | Role::Starting))
         .collect();
-    groups.sort_by_key(|group| follows(&group.name).is_some());
+    // A group without a successor goes first, so that a refusal leaves the others in place.
+    groups.sort_by_key(|group| {
+        (
+            group
+                .candidates
+                .iter()
+                .any(|it| it.ready && it.name != status.node),
+            follows(&group.name).is_some(),
+        )
+    });
     groups
         .into_iter()
         .try_for_each(|group| move_away(&group.name, follows(&group.name)))

@@ -1,12 +1,13 @@
 //! `hotspare rotate-key`: replace the keys of nodes, one at a time, without losing quorum.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest};
 use hotspare_cluster::lines::parse_document;
-use hotspare_cluster::refuse;
+use hotspare_cluster::{refuse, unfinished};
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::say;
+use hotspare_daemon::identity::format_public_key;
+use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{NodeStatus, Role};
-use hotspare_node::edit::{load, set_keys};
+use hotspare_node::edit::{load, parse, set_keys};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
 use hotspare_remote::{Node, NodeRequest};
@@ -14,6 +15,7 @@ use hotspare_ui::prompt::{confirm, explain_undo};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+const SUBJECT: &str = "key.cluster";
 /// How long the cluster may take to regain full redundancy after each step.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -29,6 +31,8 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit> {
         );
     }
 
+    finish_interrupted(&config)?;
+    let config = load()?;
     let names = if names.is_empty() {
         nodes_with_own_key(&config)?
     } else {
@@ -87,7 +91,7 @@ fn nodes_with_own_key(config: &Config) -> Result<Vec<String>> {
 }
 
 fn rotate_one(config: &Config, name: &str) -> Result {
-    let rollout = Rollout::begin(config)?;
+    let rollout = begin(config)?;
     if let Some(node) = rollout.unreachable.first() {
         refuse!("{node} is unreachable and would not learn the new key");
     }
@@ -106,27 +110,60 @@ fn rotate_one(config: &Config, name: &str) -> Result {
         node.call(&NodeRequest::Switchover { group, to: None })?;
     }
 
-    let mut document = parse_document(&text)?;
-    set_keys(&mut document, &BTreeMap::from([(name.to_owned(), key)]));
-    rollout
-        .apply(
-            &document.to_string(),
-            RolloutOptions {
-                yes: true,
-                ..Default::default()
-            },
-        )
-        .map(drop)
+    distribute(&rollout, &text, &BTreeMap::from([(name.to_owned(), key)]))
+}
+
+fn begin(config: &Config) -> Result<Rollout> {
+    let mut rollout = Rollout::begin(config)?;
+    rollout.note = Some((SUBJECT.into(), unfinished::describe("")));
+    Ok(rollout)
+}
+
+fn distribute(rollout: &Rollout, text: &str, keys: &BTreeMap<String, String>) -> Result {
+    let mut document = parse_document(text)?;
+    set_keys(&mut document, keys);
+    rollout.apply(
+        &document.to_string(),
+        RolloutOptions {
+            yes: true,
+            ..Default::default()
+        },
+    )?;
+    rollout.set_unfinished(false);
+    Ok(())
+}
+
+/// Distributes the key that an interrupted run has activated. Its node is the first whose file names it.
+fn finish_interrupted(config: &Config) -> Result {
+    if !hotspare_ipc::unfinished::path(SUBJECT).exists() {
+        return Ok(());
+    }
+    let rollout = begin(config)?;
+    let mut keys = BTreeMap::new();
+    for (name, state) in &rollout.nodes {
+        let own = parse(state.edit.as_ref().unwrap_or(&state.active))?;
+        keys.extend(
+            own.node(name)
+                .map(|it| (name.clone(), format_public_key(&it.key))),
+        );
+    }
+    distribute(&rollout, &newest(&rollout.nodes)?.active, &keys)
 }
 
 /// Waits until every candidate reaches all voters and every primary has an eligible standby.
 fn wait_for_redundancy(config: &Config) -> Result {
+    let mut shown = String::new();
     let first_problem = || {
         config
             .active_nodes()
             .map(|node| &node.name)
             .filter(|name| config.groups_of(name).next().is_some())
             .find_map(|name| redundancy_problem(name, Node::ssh(name).status().ok()))
+            .inspect(|text| {
+                if std::mem::replace(&mut shown, text.clone()) != *text {
+                    say_error!("hotspare: waiting, because {text}");
+                }
+            })
     };
     if let Some(text) = wait::poll(SETTLE_TIMEOUT, 500, first_problem, Option::is_none) {
         fail!(

@@ -209,7 +209,7 @@ fn describe(
             "no node would take over: higher-priority groups use all capacity".into()
         }
         None => {
-            let reason = no_takeover_reason(config, lost_nodes, current.paused);
+            let reason = no_takeover_reason(config, facts, lost_nodes, current.paused);
             format!("no node would take over: {reason}{restrictions}{stops}{data}")
         }
     }
@@ -259,11 +259,16 @@ fn describe_restrictions(
         .collect()
 }
 
-fn no_takeover_reason(config: &Config, lost_nodes: &[String], paused: bool) -> String {
+fn no_takeover_reason(
+    config: &Config,
+    facts: &GroupState,
+    lost_nodes: &[String],
+    paused: bool,
+) -> String {
     let left = config
         .voters
         .iter()
-        .filter(|voter| !lost_nodes.contains(voter))
+        .filter(|voter| !lost_nodes.contains(voter) && !facts.lacks_vote(voter))
         .count();
     let all = config.voters.len();
     if left < hotspare_core::majority(all) && !(config.is_pair() && left == 1) {

@@ -31,6 +31,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     files.extend(roles::render(group, &start_order));
     files.insert(group.up(), up(group, start_order, members));
     files.insert(group.seal(), seal(group));
+    files.insert(group.reset(), reset(group));
     files.insert(group.slice(), slice(group));
 
     let data_units = group.data_units();
@@ -159,6 +160,7 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
     .set("PartOf", group.primary())
     .set("OnFailure", group.prove())
     .and(group.standby())
+    .and(group.reset())
     .set("RefuseManualStop", "yes")
     .no_start_limit()
     .ignore_isolate()
@@ -220,6 +222,20 @@ fn prove(group: &UnitNames) -> UnitFile {
     .no_oom_kill()
     .shared_runtime("hotspare-gate")
     .set("RuntimeDirectoryMode", "0755")
+}
+
+fn reset(group: &UnitNames) -> UnitFile {
+    new_unit(
+        "A lost or refused lease is no failure of this node's units",
+        format!("Reset the stopped units of group {group}"),
+    )
+    .manual("hotspare-gate(8)")
+    .after(group.prove())
+    .no_start_limit()
+    .ignore_isolate()
+    .service("exec")
+    .in_own_slice()
+    .run_gate(group, "reset")
 }
 
 /// Renders the service that reports the group as up. It also pulls in the enabled dependents, without waiting for them.

@@ -51,6 +51,10 @@ impl UnitNames<'_> {
         self.unit_name("cluster-prove", "service")
     }
 
+    pub fn reset(&self) -> String {
+        format!("hotspare-reset@{self}.service")
+    }
+
     pub fn seal(&self) -> String {
         format!("hotspare-seal@{self}.service")
     }

@@ -102,6 +102,13 @@ impl Engine {
         let copies = status
             .peers
             .iter()
+            // A removed replica keeps its slot in the metadata.
+            .filter(|(node, ..)| {
+                self.config
+                    .groups_of(self.config.node_name(*node))
+                    .any(|it| it.name == self.group)
+                    || self.config.is_lost(self.config.node_name(*node))
+            })
             .map(|(node, joined, differs)| ReplicaStatus {
                 node: self.config.node_name(*node).to_owned(),
                 connected: self.connections.keys().any(|(peer, _)| peer == node),

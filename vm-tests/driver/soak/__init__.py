@@ -1,0 +1,1 @@
+"""Seeded everyday events on one long-lived cluster: `make soak`."""

@@ -1,0 +1,96 @@
+"""What must hold after every event."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+
+from false_alarms import status_alarms
+from nspawn import Nspawn
+
+from soak.site import CONFIG, Site
+
+SETTLE_SECONDS = 110
+# How long a finding may take to clear by itself, before its advice is followed.
+PATIENCE_SECONDS = 10
+ADVICE = re.compile(r"hotspare (?:config sync|push|resume|switchover \w+)")
+WARNINGS_MAX = 200
+USAGE = """for pid in $(pgrep -x 'hotspare-(leased|arbite|replic|footpr)'); do
+echo $(</proc/$pid/comm) $(ls /proc/$pid/fd | wc -l) $(awk '/RssAnon/ { print $2 }' /proc/$pid/status); done"""
+
+
+def status_of(node: Nspawn) -> dict:
+    status = json.loads(node.execute("hotspare status --json 2>/dev/null")[1] or "{}")
+    return status[0] if isinstance(status, list) else status
+
+
+def complaints(node: Nspawn) -> list[str]:
+    status = status_of(node)
+    if "answers" not in status:
+        return ["there is no status"]
+    failed = node.succeed("systemctl --failed --plain --no-legend").splitlines()
+    # A container cannot watch file accesses.
+    return [it for it in status_alarms(status) + status["notes"] + failed if not re.search("fanotify is unavailable|waited for a CPU", it)]
+
+
+class Oracle:
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.baseline: dict[tuple[str, str], tuple[int, int]] = {}
+        self.begin()
+
+    def _terms(self) -> dict[str, int]:
+        return {group["name"]: group["epoch"] for group in status_of(self.site.nodes[0])["groups"]}
+
+    def begin(self) -> None:
+        self.began = time.time()
+        self.terms = self._terms()
+        self.failures = {group: client.failures for group, client in self.site.clients.items()}
+        self.site.overlaps.clear()
+
+    def settle(self, disturbed: set[str], seconds: float = SETTLE_SECONDS) -> list[str]:
+        """Waits until no node complains, and runs each advised command once. Returns the lasting complaints."""
+        began = time.monotonic()
+        tried: set[str] = set()
+        while found := [(node, text) for node in self.site.nodes for text in complaints(node)]:
+            waited = time.monotonic() - began
+            if waited > seconds:
+                break
+            for node, text in found:
+                if waited > PATIENCE_SECONDS and (advice := ADVICE.search(text)) and advice[0] not in tried:
+                    node.log(f"follows the advice: {text}")
+                    tried.add(advice[0])
+                    disturbed.add(advice[0].split()[-1])
+                    node.execute(advice[0])
+                    break
+            time.sleep(1)
+        return [f"{node.name}: {text}" for node, text in found]
+
+    def judge(self, disturbed: set[str], seconds: float = SETTLE_SECONDS) -> list[str]:
+        """Returns the surprises since `begin`. The groups in `disturbed` may have been interrupted."""
+        site = self.site
+        site.await_service()
+        found = self.settle(disturbed, seconds)
+        site.await_service()
+        site.database.assert_has_all(site.holders("default")[0])
+        acknowledged = set(map(str, site.clients["store"].answered))
+        if missing := acknowledged - set(site.holders("store")[0].succeed("cat /srv/store/log").split()):
+            found.append(f"{len(missing)} acknowledged writes are missing")
+        found += [f"{group} was active twice" for group in site.overlaps]
+
+        interrupted = {group for group, epoch in self._terms().items() if epoch != self.terms.get(group, epoch)}
+        interrupted |= {group for group, client in site.clients.items() if client.failures != self.failures[group]}
+        found += [f"{group} was disturbed" for group in interrupted - disturbed]
+        if len({node.succeed(f"cat {CONFIG}") for node in site.nodes}) > 1:
+            found.append("the configurations differ")
+        return found + [f"{node.name}: {text}" for node in site.nodes for text in self._growth(node)]
+
+    def _growth(self, node: Nspawn) -> list[str]:
+        warnings = int(node.succeed(f"journalctl -q -p warning --since @{self.began:.0f} | wc -l"))
+        found = [f"the journal has {warnings} warnings"] if warnings > WARNINGS_MAX else []
+        for name, descriptors, kilobytes in re.findall(r"(?m)^(\S+) (\d+) (\d+)$", node.execute(USAGE)[1]):
+            first = self.baseline.setdefault((node.name, name), (int(descriptors), int(kilobytes)))
+            if int(descriptors) > first[0] + 32 or int(kilobytes) > first[1] + (32 << 10):
+                found.append(f"{name} has grown from {first} to {descriptors} descriptors and {kilobytes} KiB")
+        return found
