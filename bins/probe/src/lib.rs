@@ -129,6 +129,10 @@ fn describe(kind: &Kind) -> String {
         Kind::Ping { address } => format!("ping {address}"),
         Kind::Http { url } => format!("http {url}"),
         Kind::Tcp { address } => format!("tcp {address}"),
+        // Other programs' arguments may be secret.
+        Kind::Exec { program, arguments } if program.ends_with("systemctl") => {
+            format!("exec systemctl {}", arguments.join(" "))
+        }
         Kind::Exec { program, .. } => format!("exec {}", program.display()),
     }
 }

@@ -86,6 +86,7 @@ pub struct Claim {
     quiet_until: u64,
     restored_at: u64,
     conflict: Option<(ConflictingHost, u64)>,
+    conflict_since: u64,
     conflict_seen_at: u64,
 }
 
@@ -117,6 +118,7 @@ impl Claim {
             quiet_until: 0,
             restored_at: 0,
             conflict: None,
+            conflict_since: 0,
             conflict_seen_at: 0,
         }
     }
@@ -504,7 +506,7 @@ impl Claim {
     }
 
     /// Returns the other host that recently claimed this address, if any.
-    pub fn conflict(&self) -> Option<ConflictingHost> {
+    fn conflict(&self) -> Option<ConflictingHost> {
         let lately =
             clock::now().boot.saturating_sub(self.conflict_seen_at) < nanos(CONFLICT_EXPIRY);
         self.conflict
@@ -512,9 +514,19 @@ impl Claim {
             .map(|(conflict, _)| conflict)
     }
 
+    /// Returns that host if it persists. A former primary withdraws sooner.
+    pub fn lasting_conflict(&self) -> Option<ConflictingHost> {
+        self.conflict().filter(|_| {
+            self.conflict_seen_at - self.conflict_since > nanos(DEFEND_INTERVAL * 3 / 2)
+        })
+    }
+
     /// Defends the address against a conflicting host. The lease holder is its rightful owner.
     fn defend(&mut self, context: &mut ClaimContext, conflict: ConflictingHost) {
         let now = clock::now();
+        if self.conflict().is_none() {
+            self.conflict_since = now.boot;
+        }
         self.conflict_seen_at = now.boot;
         if now.boot < self.quiet_until || !context.permit.allows(now) {
             return;

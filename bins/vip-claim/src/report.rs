@@ -32,7 +32,7 @@ impl ProblemReport {
         let what: Vec<String> = what.collect();
         let conflicts = claims
             .iter()
-            .filter_map(|claim| Some(format!("{}: {}", claim.address, claim.conflict()?)));
+            .filter_map(|claim| Some(format!("{}: {}", claim.address, claim.lasting_conflict()?)));
         let conflicts: Vec<String> = conflicts.collect();
         self.has_failed |= !what.is_empty();
         if what.is_empty() && conflicts.is_empty() {

@@ -106,6 +106,8 @@ fn stop_daemons() -> Result {
             "hotspare-*.path",
             "cluster-take*.path",
             "cluster-yield*.path",
+            "cluster-check-[0-9]*.service",
+            "cluster-uplink-[0-9]*.service",
         ],
     )?;
     Ok(())

@@ -74,6 +74,9 @@ pub fn retire_keepalived() -> Result {
     }
     systemctl::run("stop", KEEPALIVED)?;
     let _ = systemctl::run("reset-failed", KEEPALIVED);
+    for family in ["ip", "ip6"] {
+        let _ = process::run("nft", &["delete", "table", family, "keepalived"]); // Only `vrrp_strict` leaves one.
+    }
     Ok(())
 }
 

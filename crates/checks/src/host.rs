@@ -95,6 +95,20 @@ pub fn files(config: &Config, me: &Node, report: &mut Report) {
     for problem in super::programs::broken_checks(config) {
         report.warn("check", problem);
     }
+    let keepalived = hotspare_os::files::read_or_empty("/etc/keepalived/keepalived.conf");
+    for address in config.groups.iter().flat_map(|group| &group.addresses) {
+        let ip = address.net.ip().to_string();
+        if keepalived
+            .split([' ', '\t', '\n', '/'])
+            .any(|word| word == ip)
+            && hotspare_bus::unit::is_active("keepalived.service")
+        {
+            report.warn(
+                "check",
+                format!("keepalived also manages {ip}; run: systemctl disable --now keepalived"),
+            );
+        }
+    }
     let mut texts = permissions::other_cluster_files();
     texts.push(hotspare_config::PATH.into());
     let mut trusted = super::programs::run_as_root(config, &me.name);

@@ -56,13 +56,25 @@ pub fn broken_checks(config: &Config) -> Vec<String> {
     for group in config.groups_of(&me.name) {
         for check in group.checks.iter().chain(&group.uplinks) {
             if let ProbeKind::Exec(words) = &check.kind
-                && let Some(problem) = check_problem(group, words)
+                && let Some(problem) = check_problem(group, words).or_else(|| missing_unit(words))
             {
                 found.push(format!("the check {:?} {problem}", words.join(" ")));
             }
         }
     }
     found
+}
+
+fn missing_unit(words: &[String]) -> Option<&'static str> {
+    let unit = words
+        .last()
+        .filter(|_| words.get(1).is_some_and(|it| it == "is-active"))?;
+    let state = process::output(
+        "systemctl",
+        &["show", "--value", "-p", "LoadState", "--", unit],
+    )?;
+    (state.trim() == "not-found")
+        .then_some("names a unit that is not installed; check its spelling")
 }
 
 fn check_problem(group: &Group, words: &[String]) -> Option<&'static str> {

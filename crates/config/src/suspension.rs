@@ -20,7 +20,7 @@ impl Config {
         } else if group.addresses.iter().any(|it| it.attach.is_some()) {
             Some("its attach program could act late")
         } else if self.is_manual_pair() {
-            Some("the primary of a manual pair needs no quorum")
+            Some("the primary of a pair without a third vote needs no quorum")
         } else if self
             .fenceable()
             .any(|it| group.candidates.contains(&it.name))

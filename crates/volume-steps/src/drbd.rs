@@ -157,7 +157,7 @@ fn convert(local: &LocalVolume, first: bool) -> Result {
 
     if is_drbd {
         drbdadm("down", name)?;
-        drbdadm("wipe-md --force", name)?;
+        drbdadm("-- --force wipe-md", name)?;
     }
     if first {
         return local.create_replica(&["--first", "--again"]);

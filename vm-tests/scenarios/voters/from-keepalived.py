@@ -25,6 +25,7 @@ with subtest("what would be lost or could run twice is refused"):
 with subtest("keepalived runs again after a step has failed"):
     connection = Connection(client)
     alpha.succeed("mkdir -p /etc/hotspare/cluster.kdl")
+    t.assertIn("not installed", alpha.fail(f"{SETUP} --check haprxy"))
     t.assertIn("rolled back", alpha.fail(f"{SETUP} --check haproxy"))
     alpha.succeed("rmdir /etc/hotspare/cluster.kdl")
     for node in (alpha, beta):

@@ -85,6 +85,9 @@ fn render(keyword: &str, value: &str) -> Result<String, &'static str> {
     }
 
     if keyword == "check" {
+        if settings.is_empty() {
+            settings += " interval=\"1s\" fall=2"; // This is about as quick as keepalived.
+        }
         settings += " effect=\"last-resort\"";
         if matches!(&words[..], [unit] if !unit.contains(['/', ':']) && unit.parse::<IpAddr>().is_err())
         {
@@ -103,7 +106,7 @@ fn render(keyword: &str, value: &str) -> Result<String, &'static str> {
         word if word.contains(':') => Some("tcp"),
         _ => {
             return Err(
-                "unknown kind of check\nUse a URL, ADDRESS:PORT or the absolute path of a program.",
+                "unknown kind of check\nUse a URL, ADDRESS:PORT or the absolute path of a program. --check also accepts a unit.",
             );
         }
     };
