@@ -14,7 +14,7 @@ from soak.site import CONFIG, Site
 SETTLE_SECONDS = 110
 # How long a finding may take to clear by itself, before its advice is followed.
 PATIENCE_SECONDS = 10
-ADVICE = re.compile(r"hotspare (?:config sync|push|resume|switchover \w+)")
+ADVICE = re.compile(r"hotspare (?:config sync|push|resume|switchover \w+|rehearse \w+)")
 WARNINGS_MAX = 200
 USAGE = """for pid in $(pgrep -x 'hotspare-(leased|arbite|replic|footpr)'); do
 echo $(</proc/$pid/comm) $(ls /proc/$pid/fd | wc -l) $(awk '/RssAnon/ { print $2 }' /proc/$pid/status); done"""

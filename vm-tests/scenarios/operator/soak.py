@@ -18,7 +18,7 @@ events = Events(site, SEED)
 oracle = Oracle(site)
 surprises = []
 try:
-    t.assertEqual(oracle.judge(set(ADDRESSES)), [])
+    t.assertFalse(oracle.judge(set(ADDRESSES)))
     for number, event in enumerate(itertools.islice(events.deal(), EVENTS), 1):
         oracle.begin()
         try:
