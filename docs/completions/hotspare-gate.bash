@@ -66,7 +66,7 @@ _hotspare__gate() {
                     return 0
                     ;;
                 --act)
-                    COMPREPLY=($(compgen -W "guard backstop prove refresh strays up give-up seal premount mounts unprotect protect timers await-proof demote enter leave" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "guard backstop prove refresh reset strays up give-up seal premount mounts unprotect protect timers await-proof demote enter leave" -- "${cur}"))
                     return 0
                     ;;
                 *)

@@ -11,6 +11,7 @@ complete -c hotspare-gate -l act -d 'The action to perform' -r -f -a "guard\t'Op
 backstop\t'Kill the groups whose gates have missed their deadline (hotspare-backstop.service)'
 prove\t'Kill remaining processes and record that the group has stopped (ExecStopPost=)'
 refresh\t'Regenerate all units from the active configuration (hotspare-refresh.service)'
+reset\t'Clear the failed state of the units that a lost lease has stopped'
 strays\t'Stop a group\'s units on a standby, or move them into its slice on the primary (hotspare-strays.service)'
 up\t'Report that the group has started'
 give-up\t'Report that a unit of the group has failed permanently'

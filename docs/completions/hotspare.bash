@@ -2197,7 +2197,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --interface --attach --unit --database --strict --copy-from --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --quorum-disk --manual-failover --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
+            opts="-h --address --interface --attach --unit --database --strict --copy-from --adopt --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2252,6 +2252,10 @@ _hotspare() {
                     return 0
                     ;;
                 --uplink)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --check)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

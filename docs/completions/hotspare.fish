@@ -81,6 +81,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l group -d 'Na
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l hostname -d 'Host name that the units see on every node, for a service that ties its data to that name' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l probe -d 'Fail over if this check of the service fails: a URL, ADDRESS:PORT, or a command with an absolute path. Repeatable' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l uplink -d 'Prefer nodes on which this check of the network passes: an address to ping, or a check as for --probe. Repeatable' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l check -d 'Prefer nodes on which this unit runs, or on which a check as for --probe passes. Repeatable' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l quorum-disk -d 'With two nodes: format this empty shared SCSI disk and use it as the third voter' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l data -d 'Data directory to replicate, for example /var/lib/postgresql. Repeat it to put several on one volume' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l disk -d 'Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes]' -r
@@ -89,8 +90,11 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l format -d 'F
 xfs\t''
 btrfs\t''"
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l strict -d 'Make writes to the database wait rather than complete on one node alone'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l adopt -d 'Take the addresses from the node that has them, stop keepalived, and convert the DRBD resource below --data'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l addresses-first -d 'Add the addresses before the units start, for a service that looks for them only once'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l failback -d 'Switch back to the preferred node when it has recovered'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l manual-failover -d 'With two nodes: use no third voter, and take over from a failed primary only by a command'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address-failover -d 'With two nodes and only addresses: fail over without a third voter. If the network splits, each half can have the addresses'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l overwrite -d 'Erase disks that are not empty'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-differences -d 'Continue even if the service\'s configuration files differ between the nodes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-links -d 'Continue even if the directory has links to data outside it, which is not replicated'

@@ -23,7 +23,7 @@ _vip__claim() {
 
     case "${cmd}" in
         vip__claim)
-            opts="-i -h --interface --also --route --group --lifetime --when --no-probe --once --interval --timeout --attach --help"
+            opts="-i -h --interface --also --route --group --lifetime --when --takeover --no-probe --once --interval --timeout --attach --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

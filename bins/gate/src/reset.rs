@@ -9,16 +9,15 @@ use std::time::Duration;
 const DELAY: Duration = Duration::from_secs(3);
 
 pub fn run(group: &str) -> Result<Exit> {
-    let members = target_dependencies(group, "Wants,ConsistsOf")?;
+    let gate = unit_name(group, "cluster-lease", "service");
+    let mut members = target_dependencies(group, "Wants,ConsistsOf")?;
+    members.push(gate.clone());
     while !systemctl::read("list-units --no-legend --state=deactivating", &members)?.is_empty() {
         std::thread::sleep(DELAY);
     }
     std::thread::sleep(DELAY);
 
-    let gate = systemd::show(
-        "ActiveState,ExecMainStatus",
-        &[unit_name(group, "cluster-lease", "service")],
-    )?;
+    let gate = systemd::show("ActiveState,ExecMainStatus", &[gate])?;
     if value(&gate, "ActiveState") == "failed"
         && matches!(value(&gate, "ExecMainStatus"), "69" | "75")
     {
