@@ -5,7 +5,7 @@ use super::{disk, image, probe};
 use hotspare_backing::offline;
 use hotspare_ipc::{Client, status::volume};
 use hotspare_node::{active, control, edit};
-use hotspare_os::{files, prelude::*};
+use hotspare_os::{files, prelude::*, wait};
 use hotspare_ui::progress::ProgressBar;
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -15,6 +15,7 @@ use std::io::{self, Error, IsTerminal, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
+use std::time::Duration;
 
 /// Writing back more than this at once would stall a replica on the same disk.
 const SYNC_BYTES: u64 = 8 << 20;
@@ -24,6 +25,12 @@ pub fn run(name: &str, to: &str) -> Result<Exit> {
     edit::require_root()?;
     let local = &LocalVolume::new(&active::text(), name, None)?;
     local.place()?;
+    if std::env::var_os("TRIGGER_UNIT").is_some() {
+        // A persistent timer catches up at boot, before the replica has.
+        let _ = wait::until(Duration::from_secs(600), 1000, || {
+            ensure_in_sync(local).is_ok()
+        });
+    }
     let _lock = local.lock()?;
 
     ensure_in_sync(local)
@@ -87,9 +94,7 @@ fn check_target(local: &LocalVolume, to: &str) -> Result {
             "the group's mount on {mount} would hide {to}; name another file"
         );
     }
-
-    let leftover = disk::allocated(&format!("{to}.part")).unwrap_or_default();
-    disk::ensure_free_space(to, disk::allocated(backing)?.saturating_sub(leftover))
+    Ok(())
 }
 
 fn copy(local: &LocalVolume, to: &str) -> Result {
@@ -100,7 +105,8 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
     }
     let zeros = vec![0; image::CHUNK];
     // An interruption becomes an error, so that the partial image is deleted.
-    let stop = Signal::SIGINT | Signal::SIGTERM;
+    let mut stop = Signal::SIGINT | Signal::SIGTERM;
+    stop.extend(io::stderr().is_terminal().then_some(Signal::SIGHUP)); // This excludes `nohup`.
     let signals = stop
         .thread_block()
         .and_then(|()| SignalFd::with_flags(&stop, SfdFlags::SFD_NONBLOCK))
@@ -114,6 +120,10 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
                 Err(error)
             }
             None if zeros.starts_with(chunk) => Ok(()),
+            // The size of a sparse image is not known in advance.
+            None if disk::ensure_free_space(to, chunk.len() as u64).is_err() => {
+                Err(io::ErrorKind::StorageFull.into())
+            }
             None => file.write_all_at(chunk, offset),
         })
     });

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import json
-import re
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from functools import partial
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 import packages
-from cluster import REPO, VIP4
+from cluster import VIP4
 from fixtures.manual import procedure
 from nspawn import Nspawn, sh
 from virtual import Virtual

@@ -43,6 +43,13 @@ with subtest("a backup replaces only an earlier backup"):
     beta.succeed("hotspare volume restore data --dry-run --from /root/image", "test $(du -m /root/image | cut -f1) -lt 20")
     refuse(beta, f"({BACKUP} - > /dev/full)", "incomplete")
 
+with subtest("an image needs only the space that it uses, and a timer waits for the replica"):
+    beta.succeed("mount -t tmpfs -o size=1M none /mnt")
+    refuse(beta, f"{BACKUP} /mnt/image", "space")
+    beta.succeed("mount -o remount,size=38M /mnt; systemctl stop hotspare-replicate@data")
+    beta.succeed(f"systemd-run -q --on-active=1 --timer-property=AccuracySec=1ms {BACKUP} /mnt/image; sleep 3; systemctl start hotspare-replicate@data")
+    beta.wait_until_succeeds("test -e /mnt/image && umount /mnt", timeout=60)
+
 with subtest("a stopped backup leaves no partial image"):
     wait_until_ok()
     started = "until [ -e /root/stopped.part ] || [ -e /root/stopped ]; do :; done"
