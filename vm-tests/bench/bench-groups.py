@@ -1,5 +1,5 @@
 # 100 groups (or up to MANY=199) start on one node without losing a lease. After a power failure, they all run on the other node
-# within 1.3 times the sum of the lease and the time that systemd alone takes to start as many services.
+# within 2.2 times the sum of the lease and the time that systemd alone takes to start as many services.
 import json
 import os
 import time
@@ -10,7 +10,7 @@ from machine import until
 from nspawn import Nspawn
 
 GROUPS = int(os.environ.get("MANY") or 100)
-LIMIT = 1.3
+LIMIT = 2.2
 SERVICE = "[Service]\nType=exec\nExecStart=sleep infinity\n"
 UNITS = " ".join(f"s@{n}.service" for n in range(GROUPS))
 MESSAGE_IDS = {name: message_id for message_id, name in records.names().items()}

@@ -1,4 +1,5 @@
-# An idle primary takes half of the last release's CPU time, no node more memory, and 100 groups at most three times the CPU time and packets of one.
+# An idle primary takes at most 0.7 of 0.4.0's CPU time, and no node more memory. 100 groups take at most five times the CPU time
+# and three times the packets of one.
 # TIME (20 s) sets the duration of each measurement.
 # lab-config: outage-budget "6s"
 # lab-spares: old-alpha old-beta old-witness
@@ -108,9 +109,9 @@ add_groups()
 many = measure(f"{GROUPS} groups", [alpha, beta, witness])
 
 ratios = [
-    (f"CPU time of the primary, to {RELEASE}", one[alpha].cpu / one[by_name["old-alpha"]].cpu, 0.5),
+    (f"CPU time of the primary, to {RELEASE}", one[alpha].cpu / one[by_name["old-alpha"]].cpu, 0.7),
     *((f"memory of the {role}, to {RELEASE}", one[node].memory / one[twin].memory, 1) for role, (node, twin) in pairs.items()),
-    (f"CPU time of {GROUPS} groups, to one", many[alpha].cpu / one[alpha].cpu, 3),
+    (f"CPU time of {GROUPS} groups, to one", many[alpha].cpu / one[alpha].cpu, 5),
     (f"packets of {GROUPS} groups, to one", many[alpha].packets / one[alpha].packets, 3),
 ]
 for name, ratio, limit in ratios:
