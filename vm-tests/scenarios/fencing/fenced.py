@@ -43,4 +43,6 @@ with Power(alpha, beta) as power:
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=60)
 
     with subtest("the holder hangs: it is switched off and on, and its lease is over early; it comes back as standby"):
+        # beta has missed a term, so it votes only after its quarantine (V13).
+        beta.wait_until_succeeds("journalctl -b -u hotspare-arbiter | grep 'default: copied the state'", timeout=30)
         hangs_and_is_shot(alpha, beta)
