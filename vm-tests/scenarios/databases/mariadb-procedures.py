@@ -24,7 +24,7 @@ with subtest("setup checks the room for the binary log, and says that it moves")
 
 with subtest("a dump replaces the stamp, and the primary stays"):
     old = "REPLACE mysql.hotspare_stamp (replicated, generation, number) VALUES (0, 'abc', 1), (1, 'abc', 1)"
-    sql(alpha, f"{old}; RENAME TABLE mysql.hotspare_stamp TO mysql.loading; DO SLEEP(8); RENAME TABLE mysql.loading TO mysql.hotspare_stamp")
+    sql(alpha, f"{old}; DO SLEEP(4); DROP TABLE mysql.hotspare_stamp; DO SLEEP(8)")
     db.expect_protected(alpha)
 
 for value in ("4", "2"):
