@@ -30,7 +30,10 @@ fn units_of(groups: &[&Group]) -> BTreeMap<String, String> {
     for (group, members) in membership::gated(groups) {
         for (unit, kind) in members {
             let note = (kind != MemberKind::Essential).then(|| member_note(&group));
-            units.insert(unit, note.unwrap_or_default());
+            units.insert(
+                unit,
+                membership::group_note(groups, &group) + &note.unwrap_or_default(),
+            );
         }
     }
     for group in groups {
@@ -83,10 +86,14 @@ pub fn record_units(config: &Config, me: &str, groups: &[&Group]) -> Result<bool
 
     // A member also leaves its group when it gains another user, or when the data moves to the only candidate's disk.
     for (unit, is_alias) in without_gate().filter(|(unit, _)| !units.contains_key(unit)) {
-        let text = files::read_or_empty(unit_block::path(DIRECTORY, &unit));
-        let is_needed = || users_of(&unit, &[]).iter().any(|it| units.contains_key(it));
+        let text = unit_block::read(&unit);
+        let is_needed = |group: &Group| {
+            let own = units_of(&[group]);
+            users_of(&unit, &[]).iter().any(|it| own.contains_key(it))
+        };
         let keeps = |group: &&Group| {
-            text.ends_with(&member_note(&group.name)) && (group.candidates == [me] || is_needed())
+            text.ends_with(&member_note(&group.name))
+                && (group.candidates == [me] || is_needed(group))
         };
         if is_alias || (former::foreign_groups(config, me).is_empty() && groups.iter().any(keeps)) {
             has_changed |= unit_block::release(&unit)?;

@@ -26,6 +26,10 @@ pub fn text(unit: &str) -> String {
     )
 }
 
+pub fn read(unit: &str) -> String {
+    files::read_or_empty(path(DIRECTORY, unit))
+}
+
 /// Lists the units that have the drop-in in `directory`.
 pub fn units(directory: &str) -> Vec<String> {
     files::names(directory)

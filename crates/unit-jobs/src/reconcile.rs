@@ -148,7 +148,8 @@ fn is_ungated(loaded: &LoadedUnits, unit: &str) -> bool {
 /// Gates newly discovered members, publishes the remaining problems, and returns the units as they are then loaded.
 fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUnits> {
     let mut loaded = LoadedUnits::prefetch(groups);
-    let members = membership::resolve(&loaded, groups);
+    let mut members = membership::resolve(&loaded, groups);
+    membership::drop_moved(&loaded, groups, &mut members, hotspare_os::unit_block::read);
     let saved = membership::read_discovered();
     let mut discovered = members.clone();
     discovered.retain(|group, units| {

@@ -10,6 +10,7 @@ mod tests;
 
 use crate::unit_files::{UnitFiles, UnitName, boolean};
 use hotspare_config::{Group, is_own_unit};
+use hotspare_os::{files, unit_block};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -193,13 +194,14 @@ pub fn expected(graph: &impl UnitGraph, listed: &[String]) -> Vec<String> {
 /// Reads [`DISCOVERED_FILE`]. A missing or damaged file is empty, and `hotspare reconcile` writes it again.
 #[must_use]
 pub fn read_discovered() -> MembersByGroup {
-    hotspare_os::files::read_json(DISCOVERED_FILE).unwrap_or_default()
+    files::read_json(DISCOVERED_FILE).unwrap_or_default()
 }
 
 /// Returns the implicit members that the generator gates: those in the unit files, and the discovered ones.
 #[must_use]
 pub fn gated(groups: &[&Group]) -> MembersByGroup {
-    let mut all = resolve(&UnitFiles::system(), groups);
+    let graph = UnitFiles::system();
+    let mut all = resolve(&graph, groups);
     let mut taken = configured_units(groups);
     taken.extend(all.values().flat_map(Members::keys).cloned());
 
@@ -212,7 +214,42 @@ pub fn gated(groups: &[&Group]) -> MembersByGroup {
             );
         }
     }
+    drop_moved(&graph, groups, &mut all, unit_block::read);
     all
+}
+
+/// Returns the line of a member's persistent drop-in that names its group. It holds until other units are listed.
+#[must_use]
+pub fn group_note(groups: &[&Group], name: &str) -> String {
+    let listed: BTreeMap<_, _> = groups
+        .iter()
+        .filter(|it| !it.is_lock())
+        .map(|it| (&it.name, &it.units))
+        .collect();
+    let digest = hotspare_config::digest(format!("{listed:?}").as_bytes());
+    format!("X-Group={name} {digest:x}\n")
+}
+
+/// Removes the members that edited unit files have taken from another group, which may still run them elsewhere.
+/// Without a gate, their `drop_in` blocks them until it is deleted.
+pub fn drop_moved(
+    graph: &impl UnitGraph,
+    groups: &[&Group],
+    all: &mut MembersByGroup,
+    drop_in: impl Fn(&str) -> String,
+) {
+    for (name, members) in all {
+        members.retain(|unit, _| {
+            let text = drop_in(unit);
+            !groups.iter().any(|former| {
+                former.name != *name
+                    && text.contains(&format!("={} ", former.name))
+                    && text.contains(&group_note(groups, &former.name))
+                    && !resolve(graph, &[&[*former], groups].concat())[&former.name]
+                        .contains_key(unit)
+            })
+        });
+    }
 }
 
 /// Returns `groups` with the implicit members that their leases must cover as further units (G3).

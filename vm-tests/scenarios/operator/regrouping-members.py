@@ -36,3 +36,15 @@ with subtest("the old group restarts without it once its primary has the new con
     alpha.wait_until_succeeds("journalctl -u hotspare-leased | grep 'part.service moves from group default to group web'", 20)
     alpha.wait_until_succeeds("hotspare status", 60)
     t.assertEqual(sorted(node.execute(RUNS)[0] for node in (alpha, beta)), [0, 1])
+
+with subtest("a unit that edited unit files move to another group is blocked until it is released"):
+    BLOCK = "/etc/systemd/system.control/helper.service.d/50-hotspare-removed.conf"
+    node = alpha if alpha.execute(RUNS)[0] == 0 else beta
+    node.copy_text("/etc/systemd/system/helper.service", "[Service]\nExecStart=sleep 1007\n")
+    node.succeed("systemctl add-wants app.target helper.service")
+    node.wait_until_succeeds(f"grep X-Group=default {BLOCK}", 30)
+    node.succeed("rm /etc/systemd/system/app.target.wants/helper.service; systemctl add-requires part.service helper.service")
+    node.wait_until_succeeds("(hotspare status || true) | grep 'helper.service is blocked here'", 30)
+    node.fail("systemctl start helper; systemctl is-active helper")
+    node.succeed(f"rm {BLOCK}; systemctl daemon-reload; systemctl start helper; systemctl is-active helper")
+    node.wait_until_succeeds(f"grep X-Group=web {BLOCK}", 30)

@@ -2,6 +2,7 @@ use super::*;
 use hotspare_config::Config;
 
 /// Resolves groups with the given listed units and a mount at /srv/shop. File contents are written as Latin-1.
+/// Each unit whose name starts with `former` has been a member of the second group.
 fn resolve_files(listed: &[&str], files: &[(&str, &str)]) -> Vec<Members> {
     let directory = tempfile::tempdir().unwrap();
     for (name, text) in files {
@@ -25,12 +26,37 @@ fn resolve_files(listed: &[&str], files: &[(&str, &str)]) -> Vec<Members> {
         ..config.groups[0].clone()
     });
     let groups: Vec<Group> = groups.collect();
-    resolve(
-        &UnitFiles::new(&[directory.path().into()]),
-        &groups.iter().collect::<Vec<_>>(),
-    )
-    .into_values()
-    .collect()
+    let groups = Vec::from_iter(&groups);
+    let graph = UnitFiles::new(&[directory.path().into()]);
+    let mut all = resolve(&graph, &groups);
+    drop_moved(&graph, &groups, &mut all, |unit| {
+        // The other notes predate a change of the configuration.
+        group_note(
+            if unit.starts_with("former") {
+                &groups
+            } else {
+                &[]
+            },
+            "1",
+        )
+    });
+    all.into_values().collect()
+}
+
+#[test]
+fn only_a_member_that_unit_files_have_moved_loses_its_gate() {
+    let files = [
+        (
+            "a.target",
+            "Wants=former.service former-shared.service regrouped.service",
+        ),
+        ("b.target", "Wants=former-shared.service"),
+    ];
+    let all = resolve_files(&["a.target", "b.target"], &files);
+    assert_eq!(
+        Vec::from_iter(all[0].keys()),
+        ["former-shared.service", "regrouped.service"]
+    );
 }
 
 fn members(listed: &str, files: &[(&str, &str)]) -> String {
