@@ -33,6 +33,10 @@ Breaks: $breaks
     trap 'rm -rf "$tree"' EXIT
     chmod 755 "$tree"
     COMPONENTS=$component PREFIX=/usr DESTDIR="$tree" sh packaging/install.sh
+    if [ $component = core ]; then
+        install -D -m 755 packaging/deb/apt-hook "$tree/usr/share/hotspare/apt-hook"
+        install -D -m 644 packaging/deb/apt.conf "$tree/etc/apt/apt.conf.d/20hotspare"
+    fi
     programs=$(find "$tree" -type f \( -path '*/bin/*' -o -path '*/system-generators/*' \))
     if [ -n "$programs" ]; then
         strip --remove-section=.comment $programs
@@ -66,7 +70,7 @@ ${more}Description: $what
  .
  This package contains the component "$component".
 END
-    [ $component != core ] || printf '%s\n' /etc/dpkg/dpkg.cfg.d/hotspare /etc/needrestart/conf.d/hotspare.conf >"$tree/DEBIAN/conffiles"
+    [ $component != core ] || find "$tree/etc" -type f -printf '/etc/%P\n' | sort >"$tree/DEBIAN/conffiles"
     for script in postinst prerm postrm; do
         [ ! -e "packaging/deb/$component.$script" ] || install -m 755 "packaging/deb/$component.$script" "$tree/DEBIAN/$script"
     done
