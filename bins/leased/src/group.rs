@@ -86,6 +86,8 @@ pub struct GroupDriver {
 
     // Whether this node can be primary.
     readiness: readiness::Readiness,
+    /// A gate must wait, because the group has no place in the node's `room` yet.
+    lacks_place: bool,
     pub fitness: fitness::Fitness,
     pub eligibility: eligibility::Eligibility,
 
@@ -169,6 +171,7 @@ impl GroupDriver {
             fingerprint: 0,
             coverage: resources::Coverage::new(group, running),
             readiness: Default::default(),
+            lacks_place: false,
             fitness: fitness::Fitness::new(group.health_moves),
             peers: Default::default(),
             timers: Default::default(),
@@ -506,10 +509,29 @@ impl GroupDriver {
         (self.is_full() != full).then(|| self.readiness.set_full(full))
     }
 
+    /// Returns whether the group uses a place in the node's `room`, which it keeps until its units have stopped.
+    pub fn keep_place(&mut self) -> bool {
+        use PhaseName::{Held, Lost, Yielding};
+        self.lacks_place |=
+            !self.config.is_lock() && !matches!(self.lease.phase(), Held | Yielding | Lost);
+        !self.lacks_place && !self.config.is_lock()
+    }
+
+    /// Lets a waiting gate open, and returns whether that takes a place.
+    pub fn take_place(&mut self) -> bool {
+        let takes = self.lacks_place && self.is_starting() && (!self.is_full() || self.paused());
+        if takes {
+            self.lacks_place = false;
+            self.grant_to_guard();
+        }
+        takes
+    }
+
     /// Hands the group over or stops it if it does not fit on this node.
     pub fn enforce_room(&mut self) {
         let holds_lease = self.lease.phase() == PhaseName::Held;
         if self.readiness.must_make_room(holds_lease) {
+            self.lease.note_preempted();
             tracing::warn!(
                 "{}: stopping to make room for a group with a higher priority",
                 self.config.name

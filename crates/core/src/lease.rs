@@ -182,6 +182,7 @@ pub struct Lease {
     impaired_since: Timestamp,
     /// The epoch of a local lease term that ended involuntarily (H12).
     interrupted: Option<Epoch>,
+    preempted: Option<Epoch>,
     /// The term that a previous instance of the daemon granted to a job (H13).
     job: Option<Incarnation>,
     /// The nodes that satisfy the placement rules better.
@@ -263,6 +264,7 @@ impl Lease {
             restriction: None,
             impaired_since: now,
             interrupted: None,
+            preempted: None,
             job: None,
             better: Vec::new(),
             faulty: Vec::new(),

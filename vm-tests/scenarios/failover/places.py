@@ -59,8 +59,11 @@ with subtest("nothing makes room for it while the cluster is paused"):
     witness.fail("systemctl is-active vital.service")
 
 with subtest("and it happens: the important group gets the only place that is left for it"):
+    witness.succeed(f"echo 'ExecStop=sleep 2' >> /etc/systemd/system/{spread}.service; systemctl daemon-reload")
     alpha.succeed("hotspare resume")
     runs(default="alpha", log="alpha", vital="witness", red="alpha", green="alpha")
+    order = witness.succeed(f"journalctl -o cat | grep -oE '^(Stopped {spread}|Started vital)' | tail -n 2").splitlines()
+    t.assertEqual(order, [f"Stopped {spread}", "Started vital"])
 
 with subtest("when the machine is back they spread again"):
     beta.start()

@@ -58,12 +58,22 @@ impl Daemon {
         }
         self.placement.next_check = now.plus(POLL_INTERVAL).boot;
         // Changes during a pause are picked up after it.
-        if self.groups.values().any(|run| run.paused()) {
-            return;
+        let is_paused = self.groups.values().any(|run| run.paused());
+        if !is_paused {
+            self.recompute_placement(now, out);
+            self.groups.values_mut().for_each(GroupDriver::enforce_room);
         }
 
-        self.recompute_placement(now, out);
-        self.groups.values_mut().for_each(GroupDriver::enforce_room);
+        if let Some(&room) = self.placement.rooms.get(&self.me.id) {
+            let mut used: usize = self
+                .groups
+                .values_mut()
+                .map(|run| usize::from(run.keep_place()))
+                .sum();
+            for run in self.groups.values_mut() {
+                used += usize::from((used < room || is_paused) && run.take_place());
+            }
+        }
     }
 
     /// Recomputes the placement and passes changes to each group.

@@ -71,6 +71,7 @@ impl GroupDriver {
     pub(super) fn grant_to_guard(&mut self) {
         if let Some(term) = &self.lease_term
             && term.held
+            && !self.lacks_place
             && self.coverage.is_granted(term)
             && let Some(guard) = self.guard.grant()
         {
@@ -94,6 +95,7 @@ impl GroupDriver {
             && self.lease.is_claimed()
             && self.is_current(term)
         {
+            self.lacks_place = false;
             self.set_guard(client);
         } else {
             client.send(invalid("that lease term has ended"));

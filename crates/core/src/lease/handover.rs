@@ -98,6 +98,13 @@ impl Lease {
         }
     }
 
+    /// Records that the role is stopped for another group, so that an unfinished start is no failure.
+    pub fn note_preempted(&mut self) {
+        if let Phase::Held(held) = &self.phase {
+            self.preempted = Some(held.lease_term.value.epoch);
+        }
+    }
+
     fn end_term(&mut self, how: GateOutcome) {
         let Phase::Held(held) = &mut self.phase else {
             return;
@@ -131,7 +138,11 @@ impl Lease {
 
         match (&ending, how) {
             _ if !self.config.automatic => {}
-            (None, GateOutcome::Stopped) if !role_up => self.back_off_after_failure(),
+            (None, GateOutcome::Stopped)
+                if !role_up && self.preempted != Some(lease_term.value.epoch) =>
+            {
+                self.back_off_after_failure()
+            }
             (None, GateOutcome::Stopped) => self.back_off(self.config.hold_down, false),
             (None, _) => self.note_interrupted(lease_term.value.epoch),
             _ => {}
