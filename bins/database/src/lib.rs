@@ -28,8 +28,7 @@ mod watcher;
 
 use args::{Args, Command};
 use cluster::GroupClient;
-use hotspare_daemon::run;
-use hotspare_daemon::say;
+use hotspare_daemon::{active_config, identity, machine, run, say};
 use hotspare_os::prelude::*;
 use std::process::ExitCode;
 use unit::Unit;
@@ -64,6 +63,12 @@ fn execute(command: Command) -> Result {
                 No,
                 "cannot start {unit}: its data is being repaired (hotspare status)"
             );
+            // On a copy of the node, the server would take the original's place at the primary (M4).
+            if let Ok(config) = active_config::load(hotspare_config::PATH.as_ref())
+                && let Ok(me) = identity::this_node(&config, None)
+            {
+                machine::wait_for_original(me);
+            }
             select::open(&adapter, &unit)?.prepare_start(cluster::gate_is_open(&group))
         }
         Command::Quiesce { group, unit } => mariadb::quiesce(&group, &unit),
