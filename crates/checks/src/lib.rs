@@ -174,6 +174,20 @@ fn refuse(problems: &[String]) -> Result {
     Ok(())
 }
 
+/// Recommends leases that outlast a restart of the lease client, which opens the groups one after another.
+fn check_group_count(groups: &[&Group], report: &mut Report) {
+    const GROUPS_PER_SECOND: f64 = 60.0;
+    let count = groups.len();
+    let seconds = count as f64 / GROUPS_PER_SECOND;
+    if let Some(group) = groups
+        .iter()
+        .find(|it| it.timetable.lease.as_secs_f64() < seconds)
+    {
+        let budget = seconds.ceil() + 1.0;
+        report.warn("unit", format!("with {count} groups, a restart of hotspare-leased can outlast the lease of {}: set `outage-budget \"{budget}s\"`", group.name));
+    }
+}
+
 /// Describes the implicit `members` of a local group that a group of other nodes lists. Both groups would run them.
 pub fn shared_members(config: &Config, me: &str, group: &str, members: &Members) -> Vec<String> {
     let listed = former::foreign_groups(config, me)
@@ -241,6 +255,7 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
 
     let groups: Vec<&Group> = config.groups_of(&me.name).collect();
     let loaded = check_units(&groups, report);
+    check_group_count(&groups, report);
     suspension::check(config, &groups, report);
     for group in groups {
         units::check_group(&loaded, group, report);

@@ -63,3 +63,16 @@ fn bind(word: &str) -> (&str, &str, bool, u64) {
     let parts: Vec<&str> = word.trim_start_matches('-').split(':').collect();
     (parts[0], parts[1], word.starts_with('-'), 0)
 }
+
+#[test]
+fn many_groups_need_a_longer_budget() {
+    let text = include_str!("../../../kdl-examples/three-node.kdl");
+    let config = hotspare_config::Config::parse("", text).unwrap();
+    let advice = |count| {
+        let mut report = crate::Report::default();
+        crate::check_group_count(&vec![&config.groups[0]; count], &mut report);
+        report.texts(crate::Grade::Warn).concat()
+    };
+    assert_eq!(advice(100), "");
+    assert!(advice(200).ends_with("`outage-budget \"5s\"`"));
+}
