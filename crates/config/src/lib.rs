@@ -314,6 +314,12 @@ pub struct AbandonedGeneration {
     pub generation: u64,
     /// The node whose replica starts the next generation.
     pub to: String,
+    pub is_restore: bool,
+}
+
+impl AbandonedGeneration {
+    /// The `reason` that `volume restore` writes in every release.
+    pub const RESTORED: &str = "restored from a backup";
 }
 
 /// The interface through which applications access a volume.

@@ -249,6 +249,10 @@ pub fn abandon(
     Some(AbandonedGeneration {
         generation: generation?,
         to: to?.value.clone(),
+        is_restore: raw
+            .reason
+            .as_ref()
+            .is_some_and(|it| it.value == AbandonedGeneration::RESTORED),
     })
 }
 

@@ -175,7 +175,9 @@ fn read_chunks(
             .read_exact(&mut chunk)
             .map_err(|error| read_reply(&mut daemon).err().unwrap_or(error))?;
         write(&chunk, offset)?;
-        bar.set(100 * (offset + chunk.len() as u64) / total);
+        if io::stderr().is_terminal() {
+            bar.set(100 * (offset + chunk.len() as u64) / total);
+        }
     }
     Ok(())
 }

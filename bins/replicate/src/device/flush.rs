@@ -60,6 +60,7 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
     };
     let start = sectors();
     let mut written = 0;
+    let mut zeroed = None;
     let mut last_progress = Instant::now();
 
     let mut helper = cmd!("/proc/self/exe", FLAG, stage.argument(), name)
@@ -77,6 +78,12 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
             };
         }
 
+        // The kernel counts a long zeroing request only when all of it has completed.
+        if let Ok(status) = hotspare_ipc::status::volume::query(volume, Duration::from_secs(1))
+            && status.zeroed != zeroed
+        {
+            (zeroed, last_progress) = (status.zeroed, Instant::now());
+        }
         let total = sectors().saturating_sub(start);
         if total > written {
             if written == 0 {

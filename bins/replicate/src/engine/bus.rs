@@ -127,6 +127,7 @@ mod tests {
             requests: 0,
             restored: false,
             after_a_crash: 0,
+            zeroed: None,
             write_usec: None,
             copies: vec![copy("beta", resync), copy("gamma", None)],
             verifying: None,

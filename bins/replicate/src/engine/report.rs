@@ -161,6 +161,7 @@ impl Engine {
                 milliseconds: millis(span),
             }),
             write_usec: write_usec(self.me),
+            zeroed: Some(self.clients.zeroed_bytes),
             copies: copies.collect(),
         }
     }

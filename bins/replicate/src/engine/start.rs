@@ -87,10 +87,7 @@ pub fn run(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Resu
     let record_path = control::crash_record_path(name);
     let crash_record = recover(&mut volume, &backing, &record_path);
 
-    let mut saved = SavedVersions::load(&length::directory(), name).reading(length::directory())?;
-    if content.generation == 0 {
-        saved.end(); // a new replica has none of the old blocks
-    }
+    let saved = SavedVersions::load(&length::directory(), name).reading(length::directory())?;
 
     let (poll, sender, events) =
         Poll::new().context(Exit::OsErr, "cannot create the event loop")?;

@@ -92,6 +92,7 @@ pub struct Clients {
     /// Queued discard and write-zeroes segments.
     zeroing: VecDeque<Segment>,
     zeroing_in_flight: usize,
+    pub zeroed_bytes: u64,
 }
 
 impl Clients {
@@ -308,6 +309,7 @@ impl Clients {
     pub fn complete(&mut self, segment: Segment, ok: bool) {
         if matches!(segment.op, Op::Write { what, .. } if what != WriteKind::Data) {
             self.zeroing_in_flight = self.zeroing_in_flight.saturating_sub(1);
+            self.zeroed_bytes += segment.range.len;
         }
 
         let Some(parent) = self.requests.get_mut(&segment.parent) else {

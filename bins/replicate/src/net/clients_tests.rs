@@ -221,7 +221,9 @@ fn large_discard_is_paced_and_cancelled_on_disconnect() {
             ((1 << 30) + discarded, true)
         );
         discarded += segment.range.len;
+        let progress = fixture.clients.zeroed_bytes;
         fixture.clients.complete(segment, true);
+        assert!(fixture.clients.zeroed_bytes > progress);
         for number in fixture.clients.resumable() {
             fixture
                 .clients

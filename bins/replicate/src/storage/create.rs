@@ -10,7 +10,7 @@ mod sectors;
 pub use blank::{create_if_blank, has_metadata};
 
 use crate::stack::{self, make_file_system};
-use crate::storage::local_backing;
+use crate::storage::{local_backing, saved::SavedVersions};
 use existing::{ExistingReplica, VoterRecord};
 use hotspare_backing::backing::Backing;
 use hotspare_backing::length;
@@ -112,6 +112,13 @@ pub fn create(
         backing.disk().sectors().map_err(unread())?,
         content,
     );
+
+    let mut saved = SavedVersions::load(dir, &volume.name).reading(dir)?;
+    match existing.content().filter(|_| !options.first && !options.may_destroy(LAST_COPY)) {
+Some(content) if existing::is_abandoned(content, volume, &record) => saved.save_unreplicated(&backing, content).context(Exit::IoErr, "cannot save the writes that only this replica has")
+.help(format!("Make room in {}, or discard them with: hotspare volume create {} --again --destroy {LAST_COPY}", dir.display(), volume.name))?,
+_ => saved.end(), // A new replica has none of the old blocks.
+}
 
     say!(
         "{shown}: {}",

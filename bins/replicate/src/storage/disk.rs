@@ -235,8 +235,16 @@ fn run_worker(
         {
             snapshot.preserve(range, queued);
         }
-        if let Some(range) = job.written() {
-            threads::lock(saved).save_later(backing, range);
+        if let Job::Write { range, bytes, .. } = &job {
+            // A full resync mostly writes what the replica already has.
+            let is_same = |old: &[u8]| match bytes {
+                Some(new) => old == new.bytes(),
+                None => old.iter().all(|byte| *byte == 0),
+            };
+            let mut saved = threads::lock(saved);
+            if saved.needs(*range) && !backing.read(*range).is_ok_and(|old| is_same(old.bytes())) {
+                saved.save_later(backing, *range);
+            }
         }
 
         let end = match job {

@@ -98,6 +98,37 @@ impl SavedVersions {
         result
     }
 
+    /// Saves the blocks that a peer lacks, before the replica is created again.
+    pub fn save_unreplicated(
+        &mut self,
+        backing: &Backing,
+        content: &hotspare_volume::Superblock,
+    ) -> io::Result<()> {
+        let bits = backing.bits(content);
+        let shape = content.geometry(content.size);
+        let mut ranges: Vec<Range> = Vec::new();
+        for block in (0..shape.blocks()).map(|number| shape.block_at(number)) {
+            let is_dirty = |peer| {
+                shape
+                    .touched(block)
+                    .any(|(extent, mask)| bits.for_peer(peer)[extent] & mask != 0)
+            };
+            match ranges.last_mut() {
+                _ if !(0..content.peer_count()).any(is_dirty) => {}
+                Some(last) if last.end() == block.at => last.len += block.len,
+                _ => ranges.push(block),
+            }
+        }
+        // The signatures at the start are erased next.
+        ranges.extend(ranges.first().map(|_| Range {
+            at: 0,
+            len: content.size.min(1 << 20),
+        }));
+        ranges
+            .into_iter()
+            .try_for_each(|range| self.save(backing, range, content.generation))
+    }
+
     /// Saves a range before an ordinary write, which proceeds in any case.
     pub fn save_later(&mut self, backing: &Backing, range: Range) {
         if let Some(version) = self.newest().filter(|_| self.needs(range))

@@ -27,6 +27,9 @@ pub struct VolumeStatus {
     pub whole: bool,
     pub generation: String,
     pub requests: usize,
+    /// Bytes that this process has discarded or zeroed, also for requests that are still running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zeroed: Option<u64>,
     /// The backing was rolled back and is still consistent: it has not been written since the rollback was detected.
     #[serde(default)]
     pub restored: bool,

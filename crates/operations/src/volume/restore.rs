@@ -99,7 +99,7 @@ impl Restore {
                     group,
                     &generation,
                     me,
-                    "restored from a backup",
+                    hotspare_config::AbandonedGeneration::RESTORED,
                 )?;
             }
             self.replace_data(cluster, &mut volume, &mut plan, facts)?;

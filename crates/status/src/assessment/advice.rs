@@ -200,8 +200,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
     let rebuild = volumes.map(|volume| {
         format!(
             "if the replica on {name} is missing or refused, erase and rebuild \
-             it: run `hotspare volume replace-disk {} {name} --overwrite --yes`; \
-             writes that only this replica has are lost",
+             it: run `hotspare volume replace-disk {} {name} --overwrite --yes`",
             volume.name
         )
     });

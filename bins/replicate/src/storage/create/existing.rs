@@ -88,15 +88,18 @@ fn read_pages(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
 /// Queries the local lease client, then the local voter. Returns an empty record if neither knows.
 pub fn query_record(cluster: &str, group: &Group) -> VoterRecord {
     let last_seen = query_lease_client(group).filter(|last_seen| !last_seen.copies.is_empty());
-    last_seen
-        .or_else(|| {
-            voter::query(cluster, TIMEOUT)
-                .ok()??
-                .group(&group.name)?
-                .record()
-                .cloned()
-        })
-        .unwrap_or_default()
+    let voter = || {
+        voter::query(cluster, TIMEOUT)
+            .ok()??
+            .group(&group.name)?
+            .record()
+            .cloned()
+    };
+    let voter = voter().unwrap_or_default();
+    VoterRecord {
+        generation: voter.generation.clone(),
+        ..last_seen.unwrap_or(voter)
+    }
 }
 
 pub fn query_group(group: &Group) -> Option<GroupStatus> {
@@ -119,6 +122,19 @@ fn query_lease_client(group: &Group) -> Option<VoterRecord> {
         holder: seen.holder,
         ..VoterRecord::default()
     })
+}
+
+/// Returns whether `hotspare force --volume` has chosen another replica in place of this one.
+pub fn is_abandoned(content: &Superblock, volume: &Volume, record: &VoterRecord) -> bool {
+    let own = content.generation;
+    let is_replaced = match &volume.abandon {
+        Some(abandon) if abandon.generation == own => !abandon.is_restore,
+        _ => record
+            .generation
+            .as_ref()
+            .is_some_and(|it| *it != format!("{own:x}")),
+    };
+    is_replaced && own != 0 && content.consistent && content.volume == volume.id
 }
 
 /// Explains why the replica may hold unique data. Returns `None` if another replica has it all, or if it is unusable.
