@@ -93,7 +93,12 @@ fn stop_daemons() -> Result {
         "hotspare-doctor.timer",
     ];
     if !votes_elsewhere() {
-        units.extend(["hotspare.target", ARBITER, "hotspare-health.service"]);
+        units.extend([
+            "hotspare.target",
+            ARBITER,
+            "hotspare-health.service",
+            "hotspare-quorum-warning.service",
+        ]);
     }
     for unit in units {
         run_if_present("disable --now", &[unit])?;

@@ -117,8 +117,18 @@ impl Rollout {
     /// Stores or removes the note, if this change has one.
     pub fn set_unfinished(&self, is_unfinished: bool) {
         if let Some((subject, text)) = &self.note {
-            let nodes = self.nodes.iter().map(|(name, _)| name);
-            crate::unfinished::note(nodes, subject, is_unfinished.then_some(text));
+            // A repeated command looks for this node's note, so that is the first to come and the last to go.
+            let note = |is_local| {
+                let nodes = self
+                    .nodes
+                    .iter()
+                    .map(|(name, _)| name)
+                    .filter(|name| login::is_local(name) == is_local);
+                crate::unfinished::note(nodes, subject, is_unfinished.then_some(text))
+            };
+            if note(is_unfinished) {
+                note(!is_unfinished);
+            }
         }
     }
 

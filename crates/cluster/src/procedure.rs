@@ -253,6 +253,19 @@ impl Plan {
 
             if matches!(step, Step::CheckService { .. } | Step::Distribute { .. }) {
                 self.note(cluster, Some(&self.way_back)); // It applies only after the commit.
+            } else if self.reversal.is_some()
+                && self
+                    .commit
+                    .as_ref()
+                    .is_some_and(|it| it.position == position)
+            {
+                self.note(
+                    cluster,
+                    Some(&format!(
+                        "Only if the service stays down:\n{}",
+                        self.way_back
+                    )),
+                );
             }
 
             let result = match step {

@@ -23,12 +23,18 @@ pub fn describe(way_back: &str) -> String {
 }
 
 /// Stores or removes a note. Earlier releases, and shared and standalone witnesses, refuse to keep one.
-pub fn note<'a>(nodes: impl IntoIterator<Item = &'a String>, subject: &str, text: Option<&str>) {
+/// Returns whether all nodes have answered.
+pub fn note<'a>(
+    nodes: impl IntoIterator<Item = &'a String>,
+    subject: &str,
+    text: Option<&str>,
+) -> bool {
     let request = HostAction::Note {
         subject: subject.into(),
         text: text.map(Into::into),
     }
     .into();
+    let mut is_complete = true;
     for node in nodes {
         if let Err(error) = hotspare_remote::call(node, &request)
             && !matches!(error.exit, Exit::Usage | Exit::No)
@@ -37,8 +43,10 @@ pub fn note<'a>(nodes: impl IntoIterator<Item = &'a String>, subject: &str, text
                 "hotspare: warning: cannot update the status of {node}: {}",
                 error.reason
             );
+            is_complete = false;
         }
     }
+    is_complete
 }
 
 /// `hotspare dismiss`: removes this node's notes from all nodes.

@@ -58,7 +58,29 @@ pub fn plan(
     let migration = Migration::check(cluster, volume, source, options)?;
     ensure_new_units_are_stopped(&migration, &active)?;
     cluster.preview(&migration.volume.text)?;
-    Ok(plan_steps(&migration, configs.of(source)))
+    let mut plan = plan_steps(&migration, configs.of(source));
+
+    // After an interruption, the standbys still have the configuration to which a failed start returns.
+    let volume = &migration.volume;
+    let before = match (migration.is_committed, volume.primary()) {
+        (false, Ok(_)) => Some(source),
+        (true, Err(_))
+            if volume
+                .others(source)
+                .all(|it| !volume.states[it].configured) =>
+        {
+            volume.others(source).next()
+        }
+        _ => None,
+    };
+    if let Some(node) = before {
+        let [before, text, name, source] =
+            [configs.of(node), &volume.text, name, source].map(str::to_owned);
+        plan.reversal = Some(Box::new(move |cluster| {
+            reverse(cluster, &before, &text, &name, &source)
+        }));
+    }
+    Ok(plan)
 }
 
 fn ensure_same_storage(base: &str, newest: &str) -> Result {
@@ -104,11 +126,19 @@ fn choose_source(volume: &ClusterVolume, newest: &str) -> Result<String> {
         .filter(|all| all.len() == 1)
         .and_then(|mut all| all.pop());
     let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
+    let mut configured = volume
+        .nodes
+        .iter()
+        .filter(|it| volume.states[*it].configured);
+    let committed = configured
+        .next()
+        .filter(|_| configured.next().is_none())
+        .cloned();
     match interrupted_source(volume) {
         Some(source) if volume.states[&source].configured => Ok(source),
         _ => volume
             .primary()
-            .or_else(|failure| only_candidate.ok_or(failure)),
+            .or_else(|failure| only_candidate.or(committed).ok_or(failure)),
     }
 }
 
@@ -154,13 +184,6 @@ fn plan_steps(migration: &Migration, before: &str) -> Plan {
         volume.stop_group(&mut plan, source, volume.group.volumes.len() > 1);
         migration.last_pass(&mut plan);
         volume.ensure_current(&mut plan, source);
-    }
-
-    if !migration.is_committed && volume.primary().is_ok() {
-        let [before, text, name, source] = [before, &volume.text, name, source].map(str::to_owned);
-        plan.reversal = Some(Box::new(move |cluster| {
-            reverse(cluster, &before, &text, &name, &source)
-        }));
     }
 
     let finish = vec![

@@ -4,6 +4,7 @@
 //! request that at most one node is active and that it has all acknowledged writes.
 
 mod faults;
+mod members;
 mod model;
 
 use crate::setup::data::plan_migration;
@@ -332,7 +333,7 @@ fn a_released_lease_that_is_still_reported_is_no_takeover() {
 }
 
 #[test]
-fn an_interrupted_reversal_is_shown_and_loses_no_write() {
+fn an_interrupted_reversal_is_finished_by_the_command_that_status_shows() {
     for case in CASES
         .iter()
         .filter(|case| case.restarts_service && !case.before.is_empty())
@@ -355,6 +356,19 @@ fn an_interrupted_reversal_is_shown_and_loses_no_write() {
                 run(&cluster, case.node, command).unwrap_err();
                 cluster.end_command(Duration::MAX);
                 assert!(!cluster.notes.borrow().is_empty());
+                if cluster.world.borrow_mut().server().is_none() {
+                    let note = cluster.last_note.take();
+                    let way_back = note
+                        .lines()
+                        .find_map(|line| line.split_once(": hotspare volume restore "));
+                    let advised = way_back.map_or(case.command.into(), |(_, rest)| {
+                        format!("volume restore {rest}")
+                    });
+                    let result = run(&cluster, case.node, &parse_command(&advised));
+                    say_error!("{result:?}");
+                    cluster.end_command(Duration::MAX);
+                }
+                assert!(!case.check(&cluster));
             }
         }
     }

@@ -6,6 +6,7 @@ mod rebuild;
 
 pub use dissolve::dissolve;
 
+use crate::local_files::{file_text, has_note, load};
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::{Line, group_blocks, parse_document, parse_line, quoted_list};
 use hotspare_cluster::network::{find_links, ssh_address};
@@ -15,7 +16,7 @@ use hotspare_daemon::admission::local_data;
 use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{
-    insert_node_line, load, remove_node_lines, set_keys, set_links, set_node_property,
+    insert_node_line, remove_node_lines, set_keys, set_links, set_node_property,
 };
 use hotspare_os::prelude::*;
 use hotspare_protocol::interface_for;
@@ -26,11 +27,10 @@ use hotspare_ui::prompt::{confirm, explain_undo};
 use kdl::{KdlDocument, KdlNode};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::Path;
 
 /// Parses the configuration file for editing.
 fn load_document() -> Result<KdlDocument> {
-    parse_document(&hotspare_config::read_as_standard_kdl(Path::new(PATH))?)
+    parse_document(&file_text()?)
 }
 
 fn subject(name: &str) -> String {
@@ -38,7 +38,7 @@ fn subject(name: &str) -> String {
 }
 
 fn is_unfinished(name: &str) -> bool {
-    hotspare_ipc::unfinished::path(&subject(name)).exists()
+    has_note(&subject(name))
 }
 
 /// Locks the nodes for a change of the member `name`.

@@ -1,5 +1,6 @@
 //! `hotspare rotate-key`: replace the keys of nodes, one at a time, without losing quorum.
 
+use crate::local_files::{file_text, has_note, load};
 use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest};
 use hotspare_cluster::lines::parse_document;
 use hotspare_cluster::{refuse, unfinished};
@@ -7,7 +8,7 @@ use hotspare_config::{Config, PATH};
 use hotspare_daemon::identity::format_public_key;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{NodeStatus, Role};
-use hotspare_node::edit::{load, parse, set_keys};
+use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
 use hotspare_remote::{Node, NodeRequest};
@@ -101,7 +102,7 @@ fn rotate_one(config: &Config, name: &str) -> Result {
     if local.edit.is_some() {
         refuse!("{PATH} has changes that are not applied; run `hotspare push` first");
     }
-    let text = hotspare_config::read_as_standard_kdl(PATH.as_ref())?;
+    let text = file_text()?;
     rollout.ensure_current(&text)?;
 
     let node = Node::ssh(name);
@@ -135,7 +136,7 @@ fn distribute(rollout: &Rollout, text: &str, keys: &BTreeMap<String, String>) ->
 
 /// Distributes the key that an interrupted run has activated. Its node is the first whose file names it.
 fn finish_interrupted(config: &Config) -> Result {
-    if !hotspare_ipc::unfinished::path(SUBJECT).exists() {
+    if !has_note(SUBJECT) {
         return Ok(());
     }
     let rollout = begin(config)?;

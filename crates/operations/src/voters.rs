@@ -3,6 +3,7 @@
 //! The command keeps no state. Every step starts from the most advanced configuration that a node has, so running it
 //! again on any node resumes an interrupted change.
 
+use crate::local_files::{active_text, load};
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::network::{find_links, ssh_address};
@@ -18,7 +19,7 @@ use hotspare_daemon::{identity, shell_quote};
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::active;
-use hotspare_node::edit::{insert_node_line, load, parse, set_node_property};
+use hotspare_node::edit::{insert_node_line, parse, set_node_property};
 use hotspare_os::prelude::*;
 use hotspare_remote::{Node, NodeRequest, call, identify, witness_facts};
 use hotspare_ui::args::Confirmation;
@@ -127,10 +128,11 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
         );
     }
 
-    let mut cluster = LockedVoters::lock(active::text())?;
+    let mut cluster = LockedVoters::lock(active_text())?;
     let mut target = Target::resolve(&cluster, destinations)?;
     cluster.preflight(&target)?;
-    if cluster.is_finished(&target) {
+    let left_behind = cluster.left_behind();
+    if cluster.is_finished(&target) && left_behind.is_empty() {
         say!("the voters already are {}", target.voters.join(", "));
         return Ok(Exit::Done);
     }
@@ -179,8 +181,22 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
             "The cluster keeps running. To continue, fix the cause and repeat this command.",
         )?;
     }
+    left_behind
+        .iter()
+        .filter(|name| cluster.config.node(name).is_none())
+        .for_each(|name| dismiss(name));
     say!("the voters are now {}", target.voters.join(", "));
     Ok(Exit::Done)
+}
+
+fn dismiss(name: &str) {
+    match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
+        Ok(_) => say!("{name} has left the cluster"),
+        Err(error) => say_error!(
+            "hotspare: warning: {name} no longer votes, but hotspare is still configured there: {}",
+            error.reason
+        ),
+    }
 }
 
 /// Explains why the voters cannot change while `lost` has no vote.
@@ -363,6 +379,21 @@ impl LockedVoters {
                 rollout,
             });
         }
+    }
+
+    /// Lists the former voters that an interruption of the last stage has left running.
+    fn left_behind(&self) -> Vec<String> {
+        let document = document(&self.text).unwrap_or_default();
+        let previous = document
+            .iter_args("previous-voters")
+            .filter_map(|it| it.as_string());
+        let is_behind = |name: &&str| {
+            self.config.possible_voters().all(|it| it != name)
+                && Node::ssh(name)
+                    .active_text()
+                    .is_ok_and(|text| advance(&text).as_ref() == Some(&self.text))
+        };
+        previous.filter(is_behind).map(String::from).collect()
     }
 
     fn unreachable(&self) -> Vec<String> {
@@ -584,14 +615,7 @@ impl LockedVoters {
             .iter()
             .filter(|node| after.config.node(&node.name).is_none())
         {
-            let name = &node.name;
-            match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
-                Ok(_) => say!("{name} has left the cluster"),
-                Err(error) => say_error!(
-                    "hotspare: warning: {name} no longer votes, but hotspare is still configured there: {}",
-                    error.reason
-                ),
-            }
+            dismiss(&node.name);
         }
 
         let LockedVoters { text, rollout, .. } = after;

@@ -7,6 +7,7 @@ mod exchange;
 pub mod login;
 mod node;
 mod registry;
+pub mod simulation;
 mod ssh;
 
 pub use error::RemoteError;

@@ -4,7 +4,7 @@ use super::error::RemoteError;
 use super::exchange::Exchange;
 use super::login::{self, Login};
 use super::node::{Node, from_json};
-use super::registry;
+use super::{registry, simulation};
 use hotspare_config::{Config, PATH, PORT_DEFAULT};
 use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
@@ -15,7 +15,8 @@ use std::sync::mpsc::{Sender, channel};
 
 /// Runs a request on node `name` and returns its reply.
 pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
-    let reply = spawn(name, request)?.finish()?;
+    let reply =
+        simulation::answer(name, request).unwrap_or_else(|| spawn(name, request)?.finish())?;
     if let (NodeRequest::Key | NodeRequest::SpareKey, NodeReply::Text { text }) = (request, &reply)
     {
         registry::add_key(name, text);
@@ -25,10 +26,12 @@ pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError>
 
 /// Runs a [`NodeRequest::Facts`] at an ssh destination. Returns the node's name, under which later requests reach it.
 pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Facts), RemoteError> {
-    let login = login::establish(destination, |_| Ok(())).map_err(|error| error.on(destination))?;
-    let NodeReply::Facts(facts) =
-        send(login, destination, Recipient::default(), request)?.finish()?
-    else {
+    let reply = simulation::answer(destination, request).unwrap_or_else(|| {
+        let login =
+            login::establish(destination, |_| Ok(())).map_err(|error| error.on(destination))?;
+        send(login, destination, Recipient::default(), request)?.finish()
+    });
+    let NodeReply::Facts(facts) = reply? else {
         return Err(
             RemoteError::refused("a different version of hotspare is installed".into())
                 .on(destination),
@@ -139,6 +142,9 @@ fn has_other_cluster(facts: &Facts, name: &str) -> bool {
 /// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node runs a
 /// release without this request.
 pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
+    if let Some(reply) = simulation::answer(name, request) {
+        return reply.map(|_| None);
+    }
     let mut call = spawn(name, request)?;
     // Shell startup files may print lines of their own.
     if std::iter::repeat_with(|| call.line())

@@ -29,6 +29,7 @@ pub struct Simulation {
     pub steps: Cell<usize>,
     /// The subjects that status shows as unfinished.
     pub notes: RefCell<BTreeSet<String>>,
+    pub last_note: RefCell<String>,
     disconnected: RefCell<Vec<&'static str>>,
     /// The recovery of each node, and the epoch at which it was stored.
     pending: RefCell<BTreeMap<String, (Recovery, u64)>>,
@@ -181,6 +182,7 @@ impl Cluster for Simulation {
         if NODES.iter().any(|node| self.open(node).is_ok()) {
             let mut notes = self.notes.borrow_mut();
             notes.remove(subject);
+            self.last_note.replace(text.unwrap_or_default().into());
             notes.extend(text.map(|_| subject.to_owned()));
         }
     }

@@ -252,6 +252,10 @@ pub fn ensure_pair_holds_no_lock(config: &Config) -> Result {
 
 /// Waits for the end of a lease that the old machine of node `name` acquired before its key was withdrawn.
 pub fn wait_for_leases(config: &Config, name: &str) -> Result {
+    let Some(group) = held_lease(config, name) else {
+        return Ok(());
+    };
+    say_error!("hotspare: waiting for the old machine's lease of {group} to expire");
     let longest = config
         .groups
         .iter()

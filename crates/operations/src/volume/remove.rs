@@ -39,8 +39,26 @@ pub fn plan(
         let was_discarded = parse(newest)?
             .group(group)
             .is_none_or(|it| it.candidates.len() > 1);
+        let committed = Vec::from_iter(
+            volume
+                .nodes
+                .iter()
+                .filter(|it| configs.of(it) == newest)
+                .cloned(),
+        );
+        let node = match (volume.primary(), &committed[..]) {
+            (Err(_), [node]) => {
+                // The service has not started since, so the interrupted run may have been reversing its change.
+                let (volume, at, text) = (volume.clone(), node.clone(), newest.clone());
+                plan.reversal = Some(Box::new(move |cluster| {
+                    reverse(cluster, volume.clone(), &at, &text, was_discarded)
+                }));
+                node.clone()
+            }
+            (primary, _) => primary?,
+        };
         if was_discarded {
-            describe(&mut plan, &volume, &volume.primary()?, true)?;
+            describe(&mut plan, &volume, &node, true)?;
             ensure!(
                 discard,
                 No,
@@ -53,7 +71,7 @@ pub fn plan(
             format!("The removal of volume {name} will be completed on the remaining nodes.\n");
         volume.publish(
             &mut plan,
-            &volume.primary()?,
+            &node,
             newest,
             &volume.confirm_removal(cluster, newest)?,
         );
