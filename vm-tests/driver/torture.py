@@ -18,6 +18,7 @@ from tenures import explain
 from volumes import REGISTER, make_copies, registers_are_linearizable, wait_equal, watch_registers
 
 FAULTS = 15
+HARMLESS_JOBS = ["daemon-reload", "daemon-reexec", "restart --no-block hotspare-leased", "restart --no-block hotspare-arbiter"]
 VOLUME = """    volume "data" { backing "/var/lib/data.img"; frontend "socket"; }
     unit "register.service"
 """
@@ -113,7 +114,7 @@ class Round:
         job = self.rng.choice([
             "start --no-block cluster-primary.target", "start --no-block cluster-standby.target", "isolate --no-block cluster-primary.target",
             "start --no-block nginx.service", "stop --no-block nginx.service", "start --no-block multi-user.target",
-            "daemon-reload", "daemon-reexec", "restart --no-block hotspare-leased", "restart --no-block hotspare-arbiter",
+            *HARMLESS_JOBS,
             "restart --no-block dbus", "restart --no-block systemd-journald", "kill -s TERM cluster-lease.service",
         ])
         if node.process:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import re
 import time
 from collections.abc import Callable, Iterator
 
 from nspawn import Nspawn
+from torture import HARMLESS_JOBS
 
-from soak.site import ADDRESSES, CONFIG, Site
+from soak.site import ADDRESSES, CONFIG, SETUP, Site
+
+QUERIES = ["status -v", "health", "events", "metrics", "check", "config list", "voters", "explain timing", "what-if lost beta", "timeline store", "drift"]
 
 
 class Events:
@@ -19,16 +23,20 @@ class Events:
         self.disturbed: set[str] = set()
         self.off: Nspawn | None = None
         self.interrupts = False
+        self.megabytes = 48
 
     def deal(self) -> Iterator[Callable[[], None]]:
         """Deals from a shuffled deck, so that a short run still sees most kinds."""
         deck = [self.switchover, self.push, self.interrupted, self.while_off] * 2
         deck += [self.maintenance, self.reboot, self.power_cut, self.blackout, self.partition, self.outage, self.pause, self.pin]
         deck += [self.crash, self.edit_file, self.rotate_key, self.verify, self.backup, self.drill, self.revert_voter]
-        while True:
-            for event in self.rng.sample(deck, len(deck)):
-                self.disturbed = set()
-                yield event
+        deck += [self.job, self.query, self.restart_service] * 2
+        deck += [self.grow, self.replace_disk, self.rehearse]
+        rare = self.rng.sample([self.replace_candidate, self.replace_witness, self.move_vote], 3)
+        rounds = (self.rng.sample([*deck, event], len(deck) + 1) for event in itertools.cycle(rare))
+        for event in itertools.chain([self.upgrade, self.use_new_features], itertools.chain.from_iterable(rounds)):
+            self.disturbed = set()
+            yield event
 
     def _any(self, nodes: list[Nspawn], *without: Nspawn) -> Nspawn:
         return self.rng.choice([node for node in nodes if node not in (self.off, *without)])
@@ -48,7 +56,7 @@ class Events:
         """Runs a command, which may fail only by naming the node that is off."""
         if self.interrupts:
             self.interrupts = False
-            is_rollout = words.startswith(("push", "rotate-key"))
+            is_rollout = words.startswith(("push", "rotate-key", "replace-node", "voters"))
             wait = "until grep -q ': applied' /run/said || ! kill -0 $!; do sleep 0.05; done" if is_rollout else f"sleep {self.rng.random():.2f}"
             node.execute(f"set +e; : > /run/said; timeout -s INT 200 hotspare {words} &> /run/said & {wait}; kill -ALRM $!; wait")
             time.sleep(3)
@@ -59,8 +67,72 @@ class Events:
     def _boot(self, *nodes: Nspawn) -> None:
         for node in nodes:
             node.start()
-        for node in self.site.nodes:
+        for node in (*self.site.nodes, self.site.spare):
             node.succeed("ip neigh flush all")  # a container gets a new MAC address at each boot
+
+    def upgrade(self) -> None:
+        for node in sorted(self.rng.sample(self.site.nodes, 3), key=lambda it: it in self.site.holders("store")):
+            self.site.release.upgrade(node)
+            self.site.await_service()
+
+    def use_new_features(self) -> None:
+        self.disturbed.add("store")
+        node = self.site.nodes[0]
+        node.succeed(f"""sed -i '/unit.*ledger/a on-quorum-loss "suspend"; sync-path "/etc/ledger.conf"' {CONFIG}""")
+        self._run(node, "push")
+        self._run(node, f"drift --group store --copy-from {self.site.holders('store')[0].name} --yes")
+        node.succeed(f"{SETUP} --group web --address {ADDRESSES['web']}/24 --check nginx.service")
+        status = node.execute("hotspare status")[1]
+        self.site.add_client("web", 80)
+        assert "config sync" not in status, status
+
+    def job(self) -> None:
+        node, job = self._any(self.site.candidates), self.rng.choice([*HARMLESS_JOBS, "restart hotspare-replicate@store"])
+        node.log(f"systemctl {job}")
+        node.succeed(f"systemctl {job.replace('--no-block', '')}")
+
+    def query(self) -> None:
+        for words in self.rng.sample(QUERIES, 4):
+            self._run(self._any(self.site.candidates), words)
+
+    def restart_service(self) -> None:
+        self.disturbed.add("store")
+        self.site.holders("store")[0].succeed("systemctl restart ledger")
+
+    def rehearse(self) -> None:
+        self._run(self._any(self.site.candidates), f"rehearse {self._group()[0]}")
+
+    def grow(self) -> None:
+        self.megabytes += 8
+        self._run(self._any(self.site.nodes), f"volume grow store --size {self.megabytes}M")
+
+    def replace_disk(self) -> None:
+        standby = self._any(self.site.candidates, *self.site.holders("store"))
+        self.interrupts = self.rng.random() < 0.5
+        self._run(self._any(self.site.nodes), f"volume replace-disk store {standby.name} --overwrite")
+
+    def _replace(self, node: Nspawn, options: str = "") -> None:
+        node.crash()
+        self.site.reinstall(node)
+        self._boot(node)
+        node.wait_for_unit("ssh.service")
+        self.site.await_service()
+        self.interrupts = self.rng.random() < 0.5
+        self._run(self._any(self.site.nodes, node), f"replace-node {node.name} {options}")
+
+    def replace_candidate(self) -> None:
+        node = self._victim(self.site.candidates)
+        self._replace(node, f"--copy-from {self._any(self.site.candidates, node).name}")
+
+    def replace_witness(self) -> None:
+        self._replace(self.site.nodes[2])
+
+    def move_vote(self) -> None:
+        site = self.site
+        self.interrupts = self.rng.random() < 0.5
+        self._run(self._any(site.nodes), f"voters alpha beta {site.spare.name}")
+        site.nodes[2], site.spare = site.spare, site.nodes[2]
+        site.spare.fail(f"test -e {CONFIG}", "systemctl list-units --plain --no-legend 'hotspare*.service' 'hotspare*.path' | grep .")
 
     def switchover(self) -> None:
         group, primary = self._group()

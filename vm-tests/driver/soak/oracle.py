@@ -15,6 +15,7 @@ SETTLE_SECONDS = 110
 # How long a finding may take to clear by itself, before its advice is followed.
 PATIENCE_SECONDS = 10
 ADVICE = re.compile(r"hotspare (?:config sync|push|resume|switchover \w+|rehearse \w+)")
+LASTING = re.compile("has never run the group|takes effect at the next switchover")
 WARNINGS_MAX = 200
 USAGE = """for pid in $(pgrep -x 'hotspare-(leased|arbite|replic|footpr)'); do
 echo $(</proc/$pid/comm) $(ls /proc/$pid/fd | wc -l) $(awk '/RssAnon/ { print $2 }' /proc/$pid/status); done"""
@@ -57,8 +58,9 @@ class Oracle:
             waited = time.monotonic() - began
             if waited > seconds:
                 break
+            is_due = waited > PATIENCE_SECONDS or all(LASTING.search(text) for _, text in found)
             for node, text in found:
-                if waited > PATIENCE_SECONDS and (advice := ADVICE.search(text)) and advice[0] not in tried:
+                if is_due and (advice := ADVICE.search(text)) and advice[0] not in tried:
                     node.log(f"follows the advice: {text}")
                     tried.add(advice[0])
                     disturbed.add(advice[0].split()[-1])
@@ -80,7 +82,7 @@ class Oracle:
         found += [f"{group} was active twice" for group in site.overlaps]
 
         interrupted = {group for group, epoch in self._terms().items() if epoch != self.terms.get(group, epoch)}
-        interrupted |= {group for group, client in site.clients.items() if client.failures != self.failures[group]}
+        interrupted |= {group for group, client in site.clients.items() if client.failures != self.failures.get(group, client.failures)}
         found += [f"{group} was disturbed" for group in interrupted - disturbed]
         if len({node.succeed(f"cat {CONFIG}") for node in site.nodes}) > 1:
             found.append("the configurations differ")

@@ -5,13 +5,17 @@ from __future__ import annotations
 import contextlib
 import itertools
 import socket
+import tempfile
 import threading
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import first
+import packages
 from data_site import DEVICE_FILES
 from databases.replicated_postgresql import Postgresql
+from fixtures.upgrade import RollingUpgrade
 from nspawn import Nspawn, sh
 
 CONFIG = "/etc/hotspare/cluster.kdl"
@@ -60,32 +64,52 @@ class Client:
 
 
 class Site:
-    def __init__(self, nodes: list[Nspawn], client: Nspawn) -> None:
+    def __init__(self, nodes: list[Nspawn], spare: Nspawn, client: Nspawn) -> None:
+        """Sets up the database and the volume with the previous release."""
         self.nodes = nodes
+        self.spare = spare
+        self.release = RollingUpgrade("0.5.0", *nodes)
         self.candidates = nodes[:2]
         self.is_over = threading.Event()
         self.overlaps: set[str] = set()
-        self.clients = {"web": Client(ADDRESSES["web"], 80), "store": Client(ADDRESSES["store"], 9000)}
+        self.clients: dict[str, Client] = {}
         for node, (path, text) in itertools.product(self.candidates, FILES.items()):
             (node.root / path).parent.mkdir(parents=True, exist_ok=True)
             (node.root / path).write_text(text)
 
-        first = nodes[0]
+        sh("mount", "-o", "remount,size=8g", str(spare.root.parents[1]))  # for the disks of replaced machines
         self.database = Postgresql(nodes, client)
-        self.database.create(first)
+        spare.start()
+        nodes[0].succeed("rm /root/.ssh/id_ed25519")
+        packages.logins(*nodes, spare)
         for node in self.candidates:
             node.succeed("systemctl enable --now nginx")
-        first.succeed(
+        for node in (*nodes, spare):
+            sh("cp", "-a", str(node.root.with_name("upper")), str(node.root.with_name("image")))
+
+        self.database.create(nodes[0])
+        nodes[0].succeed(
             "systemctl start ledger",
             f"{self.database.setup} --witness witness",
-            f"{SETUP} --group web --address {ADDRESSES['web']}/24 --check nginx.service",
-            f"{SETUP} --group store --address {ADDRESSES['store']}/24 --unit ledger.service --data /srv/store --size 48M --copy-from alpha",
+            f"{SETUP} --group store --address {ADDRESSES['store']}/24 --unit ledger.service --data /srv/store --size 48M",
         )
         self.database.start_writer(client, ADDRESSES["default"])
         sh("ip", "address", "replace", "192.0.2.250/24", "dev", "br1")
-        for each in self.clients.values():
-            threading.Thread(target=each.run, args=[self.is_over], daemon=True).start()
+        self.add_client("store", 9000)
         threading.Thread(target=self._watch, daemon=True).start()
+
+    def add_client(self, group: str, port: int) -> None:
+        self.clients[group] = Client(ADDRESSES[group], port)
+        threading.Thread(target=self.clients[group].run, args=[self.is_over], daemon=True).start()
+
+    def reinstall(self, node: Nspawn) -> None:
+        """Gives a node that is off its disk from before `setup`, with the version under test."""
+        disk = Path(tempfile.mkdtemp(dir=node.root.parent))
+        (disk / "work").mkdir()
+        sh("cp", "-a", str(node.root.with_name("image")), str(disk / "upper"))
+        sh("umount", "-l", str(node.root))
+        sh("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={node.tree},upperdir={disk}/upper,workdir={disk}/work", str(node.root))
+        first.replace_files(node, first.current(node))
 
     def holders(self, group: str) -> list[Nspawn]:
         """Returns the nodes that have the group's address."""

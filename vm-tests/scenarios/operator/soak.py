@@ -1,5 +1,7 @@
 # One cluster lives through EVENTS random everyday events from SEED, and none may end in a surprise.
 # lab-packages: openssh-server rsync e2fsprogs libnbd-bin fuse3 postgresql-17
+# lab-spares: cloud
+# lab-release: 0.5.0
 # lab-slow: yes
 import itertools
 import os
@@ -13,12 +15,13 @@ from soak.site import ADDRESSES, Site
 SEED = int(os.environ.get("SEED") or 1)
 EVENTS = int(os.environ.get("EVENTS") or 10)
 
-site = Site([alpha, beta, witness], client)
+site = Site([alpha, beta, witness], cloud, client)
 events = Events(site, SEED)
 oracle = Oracle(site)
 surprises = []
 try:
-    t.assertFalse(oracle.judge(set(ADDRESSES)))
+    alpha.wait_until_succeeds("hotspare status")
+    site.await_service()
     for number, event in enumerate(itertools.islice(events.deal(), EVENTS), 1):
         oracle.begin()
         try:
