@@ -146,8 +146,8 @@ class History:
         return max(outages, key=lambda outage: outage.at_most)
 
 
-def check_outage(source: str, reported_ms: int | None, observed: Outage, client_delay: float) -> None:
-    low, high = observed.at_least - client_delay - OUTAGE_TOLERANCE, observed.at_most + OUTAGE_TOLERANCE
+def check_outage(source: str, reported_ms: int | None, observed: Outage, client_delay: float, probe_interval: float) -> None:
+    low, high = observed.at_least - client_delay - OUTAGE_TOLERANCE, observed.at_most + probe_interval + OUTAGE_TOLERANCE
     if reported_ms is None or not low <= reported_ms / 1000 <= high:
         reported = "no outage" if reported_ms is None else f"{reported_ms / 1000:.1f} s"
         raise Violation(Rule.OUTAGE, f"{source} reported {reported}; the client saw {observed.at_least:.1f} to {observed.at_most:.1f} s")

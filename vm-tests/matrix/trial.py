@@ -145,7 +145,7 @@ class Trial:
         for source, report in (("status", moved), ("timeline", timeline)):
             with self.collect():
                 reported = report["out_ms"] if report and report["to"] == primary.name else None
-                check_outage(f"{source} on {primary.name}", reported, outage, self.workload.client_delay + self.workload.storage_delay)
+                check_outage(f"{source} on {primary.name}", reported, outage, self.workload.client_delay + self.workload.storage_delay, self.workload.probe_interval)
 
     def switch_over(self) -> None:
         def request(old: Node) -> None:

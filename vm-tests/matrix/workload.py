@@ -50,6 +50,8 @@ class Workload:
     """Seconds for which the client's own retry timers may keep it failing after the service is back."""
     storage_delay: float = 0
     """Seconds for which storage outside the group may block after the group is up. The reported outage excludes them."""
+    probe_interval: float = 0
+    """Seconds between probes, if the service has its own address. The reported outage ends only when a probe has passed."""
     test_packages: dict[str, str] = field(default_factory=dict)
     """Packages that only the test needs, by machine."""
     test_files: dict[str, str] = field(default_factory=dict)

@@ -36,5 +36,6 @@ WORKLOAD = Workload(
     test_files=BRIDGE,
     kernels=CANDIDATES,
     slow_start=True,
+    probe_interval=1,
     before_guide=install_guest,
 )
