@@ -408,16 +408,10 @@ impl Migration {
         plan.subject = Some(volume.volume.name.clone());
         plan.keeps_note = self.is_committed || !self.new_ids.is_empty();
         plan.summary += &self.summary;
-        plan.way_back = match volume.group.volumes.len() {
-            1 => format!(
-                "To undo this, run: hotspare volume remove {}",
-                volume.volume.name
-            ),
-            _ => format!(
-                "To undo this, move the data to another volume, point the service at it, and run: hotspare volume remove {} --discard",
-                volume.volume.name
-            ),
-        };
+        plan.way_back = format!(
+            "To undo this, run: hotspare volume remove {}",
+            volume.volume.name
+        );
 
         for (node, ids) in &self.new_ids {
             volume.run(

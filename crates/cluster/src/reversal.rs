@@ -158,8 +158,8 @@ pub fn check_rollback(before: &Config, after: &Config) -> Result {
     for old in &before.groups {
         if let Some(node) = local_data::holder(old)
             && let Some(new) = after.group(&old.name)
-            && new.removed_data.is_none()
-            && !new.has_data()
+            && !new.has_removed_data
+            && (old.has_data() || !new.has_data())
         {
             refuse!(
                 "that revision lacks the `removed-data` line of group {}, which records that only {node} has its \

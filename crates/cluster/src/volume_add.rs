@@ -64,7 +64,7 @@ pub fn plan(
     let volume = &migration.volume;
     let before = match (migration.is_committed, volume.primary()) {
         (false, Ok(_)) => Some(source),
-        (true, Err(_))
+        (true, _)
             if volume
                 .others(source)
                 .all(|it| !volume.states[it].configured) =>

@@ -195,6 +195,9 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
     let mut outcome = Ok(());
     let text = edit_group(text, group, |block| {
         block.retain(|node| !node.is("volume") || node.argument() != Some(name));
+        if !block.iter().any(|line| line.is("volume")) {
+            block.retain(|line| !line.is("removed-data")); // It would end the in-sync set too early.
+        }
         let Some(kept) = only_candidate else { return };
         outcome = hotspare_node::edit::remove_node_lines(block, |node| node != kept);
         for volume in block.iter_mut().filter(|line| line.is("volume")) {

@@ -236,6 +236,8 @@ pub struct Group {
     pub replica: Option<Replica>,
     /// The generation of data that the group had before its last volume or its replica unit was removed.
     pub removed_data: Option<u64>,
+    /// The group has a `removed-data` line. Beside other volumes, it leaves the in-sync set alone.
+    pub has_removed_data: bool,
     /// The fencing proofs that end a lease early. Defaults to all.
     pub proofs: Vec<FenceProofKind>,
     /// Disks that all candidates see, and that only the primary may write to.

@@ -585,6 +585,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         volumes: Vec::new(),
         replica: crate::replica::replica(group, problems),
         removed_data: crate::volumes::removed_data(group, problems),
+        has_removed_data: group.removed_data.is_some(),
         shared: Vec::new(),
         proofs: crate::fences::proofs(&group.proofs, problems),
         units: group.units.iter().map(|unit| unit.value.clone()).collect(),

@@ -207,8 +207,9 @@ fn generation(raw: &Spanned<String>, help: &str, problems: &mut Vec<Problem>) ->
 /// Validates the `removed-data` line that `hotspare volume remove` writes.
 pub fn removed_data(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<u64> {
     let raw = group.removed_data.as_ref()?;
-    if !group.volumes.is_empty() || group.replica.is_some() {
-        let message = "`removed-data` applies only to a group without a volume or a replica";
+    if (!group.volumes.is_empty() && group.candidates.len() > 1) || group.replica.is_some() {
+        let message =
+            "`removed-data` applies only to a group without a volume or a replica on another node";
         report(problems, raw.span, message, "remove this line");
     }
     generation(
@@ -216,6 +217,7 @@ pub fn removed_data(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<u64
         "`hotspare status` shows the generation, for example \"67ef3285556f4d4b\"",
         problems,
     )
+    .filter(|_| group.volumes.is_empty())
 }
 
 /// Validates the `abandon` line that `hotspare force --volume` writes.

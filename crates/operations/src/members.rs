@@ -285,7 +285,11 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         yes: true,
         ..Default::default()
     };
-    let rollout = begin(name, &text, &way_back)?;
+    let rollout = begin(
+        name,
+        &text,
+        &format!("Repeat it on a node other than {name}. {way_back}"),
+    )?;
     rollout.check(&text, options)?;
 
     rollout.set_unfinished(true);

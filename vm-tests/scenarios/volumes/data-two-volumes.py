@@ -1,13 +1,14 @@
 # A second volume is added, restored and removed, and a failed change is rolled back, while the first keeps every write.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
-from data_site import DATA, SETUP, DataSite, refuse, run
+from data_site import DATA, SETUP, DataSite, interrupt, refuse, run
 
+FILE = "/etc/hotspare/cluster.kdl"
 ADD = "hotspare volume add files --data /srv/files --size 32M --overwrite"
 REMOVE = "hotspare volume remove files --discard"
 
 site = DataSite(alpha, beta, witness)
-run(alpha, f"{SETUP} --data {DATA} --size 40M")
+run(alpha, f"{SETUP} --group shop --data {DATA} --size 40M")
 alpha.succeed("mkdir /srv/files; echo one > /srv/files/file")
 
 
@@ -17,10 +18,11 @@ def switch_over():
     return site.assert_intact()
 
 
-with subtest("it is added after a rollback, in which the service keeps crashing"):
+with subtest("it is added after an interrupted rollback, in which the service keeps crashing"):
     alpha.succeed("sed -i '1i if mountpoint /srv/files; then sleep 2; exit 1; fi' /usr/local/lib/app")
     for node in (alpha, beta):
         node.succeed("echo Restart=always >> /etc/systemd/system/app.service; systemctl daemon-reload")
+    interrupt(witness, ADD, "rolling back")
     refuse(witness, ADD, "keeps restarting", "was rolled back")
     alpha.succeed("sed -i 1d /usr/local/lib/app")
     for node in (alpha, beta):
@@ -53,3 +55,6 @@ with subtest("both volumes are removed with their data"):
     for name in ("more", "data"):
         run(witness, f"hotspare volume remove {name}")
         site.assert_intact().succeed("grep two /srv/more/file", f"! mountpoint /srv/{name}")
+        primary.succeed(f"cp {FILE} /root/kept; sed -i '/removed-data/d; s/candidates .*/candidates alpha beta/' {FILE}")
+        refuse(primary, "hotspare push", f"only {primary.name} has it")
+        primary.succeed(f"cp /root/kept {FILE}")

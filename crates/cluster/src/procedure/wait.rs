@@ -21,7 +21,7 @@ const REPORT_LAG: Duration = Duration::from_millis(2500);
 /// How many automatic restarts make a failed start.
 const RESTARTS_MAX: u64 = 3;
 /// The states of a normal start, such as a lack of quorum, are not shown for this long.
-const QUIET_PERIOD: Duration = Duration::from_secs(15);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
 pub enum Condition {
     /// No other node has become primary or has newer data. This waits only for one that has given up the role.

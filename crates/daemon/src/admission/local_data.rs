@@ -9,15 +9,20 @@ pub fn holder(group: &Group) -> Option<&String> {
     group
         .candidates
         .first()
-        .filter(|_| group.removed_data.is_some() && group.candidates.len() == 1)
+        .filter(|_| group.has_removed_data && group.candidates.len() == 1)
 }
 
 /// Lists the ways to give `group` more candidates than `node`, which has its data.
 pub fn advice(group: &Group, node: &str) -> [String; 3] {
+    let first = match group.has_data() {
+        true => "before you list other candidates,".into(),
+        false => {
+            format!("list the other candidates in {PATH} there without applying the edit, and")
+        }
+    };
     [
         format!(
-            "to replicate the data on {node}, list the other candidates in {PATH} there without applying the edit, and \
-             run: hotspare volume add NAME --group {} --data DIRECTORY",
+            "to replicate the data on {node}, {first} run: hotspare volume add NAME --group {} --data DIRECTORY",
             group.name
         ),
         format!("for a database, add a `replica` with first=\"{node}\" instead (see replicas.md)"),
@@ -69,7 +74,8 @@ fn check_candidates(before: &Config, group: &Group, after: &Config) -> Option<St
         .replica
         .as_ref()
         .is_some_and(|replica| replica.first.as_ref() != holder(group));
-    refusal(group).filter(|_| gains_candidate && (!new.has_data() || starts_elsewhere))
+    refusal(group)
+        .filter(|_| gains_candidate && (group.has_data() || !new.has_data() || starts_elsewhere))
 }
 
 /// Warns before `node` is replaced by a machine that would start `group` without its data.

@@ -47,8 +47,12 @@ pub fn plan(
                 .cloned(),
         );
         let node = match (volume.primary(), &committed[..]) {
-            (Err(_), [node]) => {
-                // The service has not started since, so the interrupted run may have been reversing its change.
+            (_, [node])
+                if parse(newest)?
+                    .group(group)
+                    .is_some_and(|it| it.removed_data.is_none()) =>
+            {
+                // The interrupted run has not seen the service start.
                 let (volume, at, text) = (volume.clone(), node.clone(), newest.clone());
                 plan.reversal = Some(Box::new(move |cluster| {
                     reverse(cluster, volume.clone(), &at, &text, was_discarded)
@@ -85,7 +89,13 @@ pub fn plan(
         .primary()
         .or_else(|failure| node_with_data(cluster, &mut volume)?.ok_or(failure))?;
     describe(&mut plan, &volume, node, discard)?;
-    let removed = volume_config::remove(newest, group, name, (!discard).then_some(node))?;
+    let mut removed = volume_config::remove(newest, group, name, (!discard).then_some(node))?;
+    if !discard
+        && volume.group.volumes.len() > 1
+        && let Some(generation) = volume.generation(cluster)
+    {
+        removed = volume_config::confirm_removal(&removed, group, &generation)?;
+    }
     let confirmed = volume.confirm_removal(cluster, &removed)?;
     for (name, _) in &configs.nodes {
         cluster.call(
@@ -193,6 +203,9 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
                 shell_quote(&mount.kind),
                 volume.nodes.iter().map(disk).collect::<String>()
             );
+            if volume.group.volumes.len() > 1 {
+                plan.way_back = "To undo this, see \"Remove a volume\" in volumes.md.".into();
+            }
         }
         _ => {
             fail!(

@@ -199,7 +199,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         .filter(|it| has_bad_replica(node) && (config.forced.is_some() || it.abandon.is_some()));
     let rebuild = volumes.map(|volume| {
         format!(
-            "if the replica on {name} is missing or refused, erase and rebuild \
+            "if the replica on {name} is missing or refused, rebuild \
              it: run `hotspare volume replace-disk {} {name} --overwrite --yes`",
             volume.name
         )

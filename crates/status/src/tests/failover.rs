@@ -317,6 +317,7 @@ fn a_group_with_local_data_is_advised_to_replicate_it() {
     for removed_data in [None, Some(0x1f)] {
         let mut s = healthy();
         s.config.groups[0].candidates.truncate(1);
+        s.config.groups[0].has_removed_data = removed_data.is_some();
         s.config.groups[0].removed_data = removed_data;
         group(&mut s).reports.truncate(1);
         let verdict = assess(&s);
