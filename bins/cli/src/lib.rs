@@ -17,7 +17,7 @@ use hotspare_operations::{
 };
 use hotspare_os::prelude::*;
 use hotspare_status::{metrics, notify, views};
-use hotspare_ui::args::{Args, Command, Explain, VolumeCommand};
+use hotspare_ui::args::{Args, Command, Explain, VolumeCommand, WhatIf};
 use hotspare_unit_jobs::keep;
 use std::process::ExitCode;
 
@@ -31,7 +31,34 @@ pub fn main(files: EmbeddedFiles) -> ExitCode {
     status
 }
 
-fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
+/// Lets a command that names no group act on the cluster's only service.
+fn choose_only_group(command: &mut Command) -> Option<()> {
+    let group = match command {
+        Command::Switchover { group, .. }
+        | Command::Timeline { group, .. }
+        | Command::Volume {
+            command: Some(VolumeCommand::Add { group, .. }),
+            ..
+        } => group,
+        Command::Rehearse(args) => &mut args.group,
+        Command::Drill(args) => &mut args.group,
+        Command::WhatIf {
+            event: WhatIf::Switchover { group, .. } | WhatIf::Fails { group, .. },
+        } => group,
+        _ => return None,
+    };
+    let is_named = std::env::args_os().any(|word| word.to_string_lossy().ends_with(&*group));
+    let mut services = node::config()
+        .filter(|_| !is_named)?
+        .groups
+        .into_iter()
+        .filter(|it| !it.is_lock());
+    *group = services.next().filter(|_| services.next().is_none())?.name;
+    Some(())
+}
+
+fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
+    choose_only_group(&mut command);
     if matches!(
         command,
         Command::Switchover { .. } | Command::Rehearse(_) | Command::Out { check: false }

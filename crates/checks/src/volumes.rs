@@ -192,6 +192,8 @@ fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, repor
                 "volume",
                 format!("{name}: the replica on {node} is disconnected; {help}"),
             );
+        } else if !copy.joined && copy.resync.is_none() {
+            report.warn("volume", format!("{name}: this replica and that on {node} differ; on the primary, run `hotspare volume status {name}`"));
         } else if !copy.joined {
             report.warn(
                 "volume",
