@@ -29,7 +29,8 @@ with tempfile.TemporaryDirectory(dir=LAB) as one, tempfile.TemporaryDirectory(di
     for node in (alpha, beta):
         node.copy_text("/etc/systemd/system/app.service", UNIT)
         node.succeed("systemctl daemon-reload; systemctl stop app postgresql@17-main")
-    alpha.succeed(f"chown postgres {DATA}; runuser -u postgres {PROGRAMS}/initdb {DATA}/db; systemctl start app")
+    # A commit waits while a new log segment is filled with zeros, which at 16 MiB would pass for a pause.
+    alpha.succeed(f"chown postgres {DATA}; runuser -u postgres -- {PROGRAMS}/initdb --wal-segsize=1 {DATA}/db; systemctl start app")
     alpha.succeed("pgbench -U postgres -qi -s 20 postgres")
     run(alpha, f"{SETUP} --data {DATA} --size 10G")
     pgbench()  # warms the caches

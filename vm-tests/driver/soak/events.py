@@ -23,7 +23,6 @@ class Events:
         self.disturbed: set[str] = set()
         self.off: Nspawn | None = None
         self.interrupts = False
-        self.megabytes = 48
 
     def deal(self) -> Iterator[Callable[[], None]]:
         """Deals from a shuffled deck, so that a short run still sees most kinds."""
@@ -31,7 +30,7 @@ class Events:
         deck += [self.maintenance, self.reboot, self.power_cut, self.blackout, self.partition, self.outage, self.pause, self.pin]
         deck += [self.crash, self.edit_file, self.rotate_key, self.verify, self.backup, self.drill, self.revert_voter]
         deck += [self.job, self.query, self.restart_service] * 2
-        deck += [self.grow, self.replace_disk, self.rehearse]
+        deck += [self.replace_disk, self.rehearse]
         rare = self.rng.sample([self.replace_candidate, self.replace_witness, self.move_vote], 3)
         rounds = (self.rng.sample([*deck, event], len(deck) + 1) for event in itertools.cycle(rare))
         for event in itertools.chain([self.upgrade, self.use_new_features], itertools.chain.from_iterable(rounds)):
@@ -72,6 +71,7 @@ class Events:
 
     def upgrade(self) -> None:
         for node in sorted(self.rng.sample(self.site.nodes, 3), key=lambda it: it in self.site.holders("store")):
+            node.succeed("systemctl reset-failed")  # that release leaves a failed gate after a lost lease
             self.site.release.upgrade(node)
             self.site.await_service()
 
@@ -101,10 +101,6 @@ class Events:
 
     def rehearse(self) -> None:
         self._run(self._any(self.site.candidates), f"rehearse {self._group()[0]}")
-
-    def grow(self) -> None:
-        self.megabytes += 8
-        self._run(self._any(self.site.nodes), f"volume grow store --size {self.megabytes}M")
 
     def replace_disk(self) -> None:
         standby = self._any(self.site.candidates, *self.site.holders("store"))

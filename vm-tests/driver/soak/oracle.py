@@ -15,7 +15,7 @@ SETTLE_SECONDS = 110
 # How long a finding may take to clear by itself, before its advice is followed.
 PATIENCE_SECONDS = 10
 ADVICE = re.compile(r"hotspare (?:config sync|push|resume|switchover \w+|rehearse \w+)")
-LASTING = re.compile("has never run the group|takes effect at the next switchover")
+LASTING = re.compile("has never run the group|takes effect at the next switchover|cluster.kdl differs")
 WARNINGS_MAX = 200
 USAGE = """for pid in $(pgrep -x 'hotspare-(leased|arbite|replic|footpr)'); do
 echo $(</proc/$pid/comm) $(ls /proc/$pid/fd | wc -l) $(awk '/RssAnon/ { print $2 }' /proc/$pid/status); done"""

@@ -26,6 +26,14 @@ with subtest("a following group is added"):
         )
     alpha.wait_until_succeeds("hotspare status")
 
+with subtest("refused maintenance moves nothing"):
+    beta.succeed("systemctl stop cluster-standby@app.target")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -A6 ^app | grep 'beta (not ready'")
+    alpha.fail("hotspare out")
+    alpha.require_unit_state("nginx.service")
+    beta.succeed("systemctl start cluster-standby@app.target")
+    alpha.wait_until_succeeds("hotspare status")
+
 with subtest("maintenance moves a group and its follower"):
     t.assertNotIn("quorum", alpha.succeed("hotspare out 2>&1"))
     beta.require_unit_state("nginx.service")
@@ -33,21 +41,23 @@ with subtest("maintenance moves a group and its follower"):
     alpha.succeed("hotspare out --check; hotspare back")
     alpha.wait_until_succeeds("hotspare status")
 
-with subtest("a switchover names the unit that is slow to stop"):
+with subtest("a switchover names the unit that is slow to stop, and survives a reload"):
     beta.succeed(
         f"mkfifo /run/go; mkdir -p {UNITS}/nginx.service.d;"
         f"printf '[Service]\\nTimeoutStopSec=300\\nExecStop=cat /run/go\\n' > {UNITS}/nginx.service.d/slow.conf; systemctl daemon-reload"
     )
     alpha.succeed("systemd-run -q -p StandardOutput=file:/run/switchover hotspare switchover")
     alpha.wait_until_succeeds("grep 'waiting for nginx.service to stop on beta' /run/switchover")
+    alpha.succeed("systemctl reload hotspare-leased")
     beta.succeed("echo > /run/go")
-    alpha.wait_until_succeeds("grep '^this node is primary' /run/switchover")
+    alpha.wait_until_succeeds("grep -E '^(this node|alpha) is (now )?primary' /run/switchover")
     alpha.wait_for_unit("app.service")
 
 with subtest("maintenance and a reboot warn when quorum depends on this node"):
     witness.crash()
     warning = "loses quorum and its services stop while beta is down (unreachable voters: witness)"
     t.assertIn(warning, beta.wait_until_fails("hotspare out --check"))
+    alpha.wait_until_succeeds("hotspare what-if lost beta | grep '1 of 3'")
     t.assertIn(warning, beta.succeed("hotspare out 2>&1"))
     beta.succeed("mkdir -p /var/log/journal; journalctl --flush")
     beta.reboot()
