@@ -48,7 +48,7 @@ with subtest("a switchover names the unit that is slow to stop, and survives a r
     )
     alpha.succeed("systemd-run -q -p StandardOutput=file:/run/switchover hotspare switchover")
     alpha.wait_until_succeeds("grep 'waiting for nginx.service to stop on beta' /run/switchover")
-    alpha.succeed("systemctl reload hotspare-leased")
+    alpha.succeed("systemctl kill -s HUP hotspare-leased")
     beta.succeed("echo > /run/go")
     alpha.wait_until_succeeds("grep -E '^(this node|alpha) is (now )?primary' /run/switchover")
     alpha.wait_for_unit("app.service")

@@ -8,7 +8,7 @@ ADD = "hotspare volume add files --data /srv/files --size 32M --overwrite"
 REMOVE = "hotspare volume remove files --discard"
 
 site = DataSite(alpha, beta, witness)
-run(alpha, f"{SETUP} --group shop --data {DATA} --size 40M")
+run(alpha, f"{SETUP} --data {DATA} --size 40M")
 alpha.succeed("mkdir /srv/files; echo one > /srv/files/file")
 
 

@@ -33,7 +33,7 @@ def assert_alpha_waits(reason):
 
 record(alpha, "alpha beta")
 alpha.succeed("tar -cf /root/snapshot.tar -C / var/lib/hotspare var/lib/hotspare-arbiter")
-alpha.wait_until_succeeds("hotspare switchover db --to beta", timeout=60)
+alpha.wait_until_succeeds("hotspare switchover --to beta", timeout=60)  # the only group needs no name
 record(beta, "alpha beta")
 
 with subtest("a restored node learns that it has left the in-sync set"):
