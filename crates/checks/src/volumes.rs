@@ -231,6 +231,11 @@ mod tests {
                 connected,
                 joined,
                 differs: 4096,
+                resync: (!whole).then_some(hotspare_ipc::status::volume::ResyncProgress {
+                    bytes_left: 4096,
+                    bytes_per_second: 1,
+                    seconds_left: None,
+                }),
                 ..ReplicaStatus::default()
             };
             let mut report = Report::default();
@@ -264,6 +269,7 @@ mod tests {
             behind[1].0 == Grade::Warn && behind[1].1.contains("4096 bytes"),
             "{behind:?}"
         );
+        assert!(!check(true, false, true)[0].1.contains("resyncing"));
         assert_eq!(check(true, true, true)[0].0, Grade::Good);
     }
 }

@@ -62,6 +62,8 @@ class Oracle:
             for node, text in found:
                 if is_due and (advice := ADVICE.search(text)) and advice[0] not in tried:
                     node.log(f"follows the advice: {text}")
+                    if advice[0].endswith("sync"):
+                        tried.clear()  # until now, a switchover has met another configuration
                     tried.add(advice[0])
                     disturbed.add(advice[0].split()[-1])
                     node.execute(advice[0])

@@ -18,8 +18,7 @@ const DIRECT_READERS: &[&str] = &[
     "crates/daemon/src/clusters.rs",
     "crates/node/src/active.rs",
     "crates/node/src/edit.rs",
-    "crates/operations/src/members.rs",
-    "crates/operations/src/rotate_key.rs",
+    "crates/operations/src/local_files.rs",
 ];
 
 fn files(path: PathBuf) -> Vec<PathBuf> {
