@@ -144,6 +144,13 @@ impl DrillPlan<'_> {
             }
         }
 
+        // The estimate lacks a replica's promotion, crash recovery and the other groups that start at the same time.
+        let start_ms = timeline
+            .as_ref()
+            .and_then(Timeline::start_ms)
+            .unwrap_or_default();
+        result.allowed_ms += start_ms.saturating_sub(self.start_ms);
+
         std::thread::sleep(SAMPLE_MARGIN);
         self.evaluate(&mut result, client);
         result.timeline =

@@ -31,6 +31,8 @@ pub struct DrillPlan<'a> {
     pub asked_by: String,
     pub client: String,
     pub allowed_ms: u64,
+    /// The part of that for the group's start, as estimated on the primary.
+    pub start_ms: u64,
     pub act: DrillAction,
     /// A one-line description of the fault.
     pub event: String,
@@ -127,6 +129,7 @@ impl<'a> DrillPlan<'a> {
                 } else {
                     0
                 },
+            start_ms: host.start_ms,
             act: fault_action(what, &args.group, cut),
             event: describe_fault(what, &primary, &args.group, cut),
             min_duration: match what {
@@ -197,7 +200,7 @@ impl<'a> DrillPlan<'a> {
         lines.push((
             "outage",
             format!(
-                "up to {}: the budget of {}{} plus the start time of the units",
+                "about {}: the budget of {}{} plus the start time of the units",
                 seconds(self.allowed_ms),
                 seconds(budget),
                 if self.what == Fault::Disk {

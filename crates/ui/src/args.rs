@@ -314,7 +314,8 @@ pub enum Command {
     /// Inject a fault and measure the outage.
     ///
     /// Runs on the live cluster, which must be healthy. Shows the plan and its risks, asks for confirmation, and waits
-    /// for full recovery. Exits with status 1 if the drill is refused or the outage exceeds the group's budget.
+    /// for full recovery. Exits with status 1 if the drill is refused or the outage exceeds the group's budget plus its
+    /// start time.
     Drill(Drill),
     /// Compare the services' files between the candidates.
     ///
