@@ -116,6 +116,8 @@ impl Restore {
             );
         }
 
+        // The `abandon` line tells the standbys that their data is replaced on purpose.
+        volume.text.clone_from(&text);
         self.rebuild_standbys(cluster, &volume, &mut plan)?;
         plan.distribute(&text, &text);
         volume.run(&mut plan, me, VolumeAction::EndRestore);
