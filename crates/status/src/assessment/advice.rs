@@ -199,8 +199,9 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         .filter(|it| has_bad_replica(node) && (config.forced.is_some() || it.abandon.is_some()));
     let rebuild = volumes.map(|volume| {
         format!(
-            "if the replica on {name} is missing or refused, rebuild \
-             it: run `hotspare volume replace-disk {} {name} --overwrite --yes`",
+            "if the replica on {name} is missing or refused, erase and rebuild \
+             it: run `hotspare volume replace-disk {} {name} --overwrite --yes`; \
+             writes that only this replica has may be lost",
             volume.name
         )
     });

@@ -182,5 +182,5 @@ fn a_replica_that_a_backup_holds_is_neither_forced_nor_erased() {
     report(&mut s, 1).reasons.as_mut().unwrap().push(backup);
     let text = render_all(&s);
     assert!(!text.contains("force --volume"), "{text}");
-    assert!(!text.contains("rebuild it"), "{text}");
+    assert!(!text.contains("erase and rebuild"), "{text}");
 }
