@@ -9,6 +9,7 @@
 //! Every step carries the [`Recovery`] of its node. The node runs it when the plan resumes that node, when a step
 //! fails, or by itself when the command disappears. Before the commit it undoes the steps, and afterwards it starts the
 //! service on the new state. If the service does not start there, a second plan reverses the first.
+//! No node can do that alone, so interruptions are deferred from the commit until the service runs.
 
 mod cluster;
 mod wait;
@@ -20,7 +21,7 @@ use hotspare_daemon::print;
 use hotspare_daemon::{say, say_error};
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
-use hotspare_remote::NodeRequest;
+use hotspare_remote::{NodeRequest, interrupts};
 use hotspare_ui::args::Confirmation;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -223,6 +224,7 @@ impl Plan {
         self.run_steps(cluster, None)?;
         print(&self.result);
         self.way_back.lines().for_each(|line| say!("{line}"));
+        interrupts::deliver();
         Ok(())
     }
 
@@ -251,6 +253,19 @@ impl Plan {
                 cluster.close(); // A long resync must not block other commands.
             }
 
+            if self.reversal.is_some()
+                && position == self.commit.as_ref().map_or(0, |it| it.position)
+            {
+                interrupts::defer();
+                say_error!("hotspare: from here on, Ctrl-C waits until the service runs");
+            } else if matches!(step, Step::Wait(_))
+                && !self.steps[position..]
+                    .iter()
+                    .any(|it| matches!(it, Step::CheckService { .. }))
+                && (original.is_none() || is_complete)
+            {
+                interrupts::deliver();
+            }
             if matches!(step, Step::CheckService { .. } | Step::Distribute { .. }) {
                 self.note(cluster, Some(&self.way_back)); // It applies only after the commit.
             } else if self.reversal.is_some()

@@ -4,6 +4,7 @@
 mod credentials;
 mod error;
 mod exchange;
+pub mod interrupts;
 pub mod login;
 mod node;
 mod registry;

@@ -5,6 +5,7 @@ use super::exchange::Exchange;
 use super::login::{self, Login};
 use super::node::{Node, from_json};
 use super::{registry, simulation};
+use crate::interrupts::shield;
 use hotspare_config::{Config, PATH, PORT_DEFAULT};
 use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
@@ -72,9 +73,12 @@ pub struct PendingCall {
 
 /// Starts a request without waiting for its reply.
 pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteError> {
-    let login = login::establish(name, |login| verify_earlier_release(login, name))
-        .map_err(|error| error.on(name))?;
-    send(login, name, registry::recipient(name), request)
+    send(log_in(name)?, name, registry::recipient(name), request)
+}
+
+fn log_in(name: &str) -> Result<Login, RemoteError> {
+    login::establish(name, |login| verify_earlier_release(login, name))
+        .map_err(|error| error.on(name))
 }
 
 fn send(
@@ -145,7 +149,8 @@ pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, Re
     if let Some(reply) = simulation::answer(name, request) {
         return reply.map(|_| None);
     }
-    let mut call = spawn(name, request)?;
+    let login = log_in(name)?;
+    let mut call = shield(|| send(login, name, registry::recipient(name), request))?;
     // Shell startup files may print lines of their own.
     if std::iter::repeat_with(|| call.line())
         .take_while(|line| !line.is_empty())
@@ -175,7 +180,7 @@ impl PendingCall {
     /// Keeps the request open, with keepalives, until the returned value is dropped.
     pub fn keep_alive(mut self) -> Sender<()> {
         let (sender, stop) = channel();
-        std::thread::spawn(move || self.exchange.keep_alive(&stop));
+        shield(|| std::thread::spawn(move || self.exchange.keep_alive(&stop)));
         sender
     }
 
