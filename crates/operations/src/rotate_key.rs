@@ -42,6 +42,18 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit> {
     let mut steps = Vec::new();
     for name in names {
         let groups = Node::ssh(&name).primary_groups()?;
+        if let Some(group) = config
+            .groups
+            .iter()
+            .find(|it| it.candidates.len() == 1 && groups.contains(&it.name))
+        {
+            fail!(
+                No,
+                "cannot rotate the key of {name}: no other node can run group {}",
+                group.name,
+                help = "Stop that group first, or name only the other nodes."
+            );
+        }
         steps.push((groups, name));
     }
     steps.sort_by_key(|(groups, _)| groups.len());
