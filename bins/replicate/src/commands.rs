@@ -178,7 +178,10 @@ pub fn discard_saved(volume: &str) -> Result<Exit> {
     // Freeing a large file is slow. While it is open here, that does not block the engine.
     let _data = File::open(load_saved(volume)?.path);
     match receive(volume, &mut connect(volume, &EngineRequest::Discard)?)? {
-        EngineReply::Discarded => list_saved(volume),
+        EngineReply::Discarded => {
+            say!("volume {volume}: the saved versions are deleted");
+            Ok(Exit::Done)
+        }
         EngineReply::Refused { reason } => fail!(No, "volume {volume}: cannot discard: {reason}"),
         _ => fail!(Protocol, "{INVALID_REPLY}"),
     }
