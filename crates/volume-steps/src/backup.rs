@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Writing back more than this at once would stall a replica on the same disk.
-const SYNC_BYTES: u64 = 8 << 20;
+const SYNC_BYTES: usize = 8 << 20;
 
 /// Writes an image of volume `name` to the file `to`, or for `-` to standard output.
 pub fn run(name: &str, to: &str) -> Result<Exit> {
@@ -112,19 +112,21 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
         .and_then(|()| SignalFd::with_flags(&stop, SfdFlags::SFD_NONBLOCK))
         .context(Exit::OsErr, "cannot handle signals")?;
     let result = image::create(local, to, |file, _| {
+        let mut written = 0;
         read_chunks(local, |chunk, offset| match signals.read_signal()? {
             Some(_) => Err(io::ErrorKind::Interrupted.into()),
-            None if offset.is_multiple_of(SYNC_BYTES)
-                && let Err(error) = file.sync_data() =>
-            {
-                Err(error)
-            }
             None if zeros.starts_with(chunk) => Ok(()),
             // The size of a sparse image is not known in advance.
             None if disk::ensure_free_space(to, chunk.len() as u64).is_err() => {
                 Err(io::ErrorKind::StorageFull.into())
             }
-            None => file.write_all_at(chunk, offset),
+            None => {
+                written += chunk.len();
+                if written.is_multiple_of(SYNC_BYTES) {
+                    file.sync_data()?;
+                }
+                file.write_all_at(chunk, offset)
+            }
         })
     });
     let _ = stop.thread_unblock();
@@ -145,7 +147,7 @@ fn read_reply(daemon: &mut Client) -> io::Result<u64> {
 /// The snapshot ends with the connection, so a killed command leaves nothing behind.
 fn read_chunks(
     local: &LocalVolume,
-    write: impl Fn(&[u8], u64) -> io::Result<()>,
+    mut write: impl FnMut(&[u8], u64) -> io::Result<()>,
 ) -> io::Result<()> {
     let control = volume::path(&local.volume.name);
     let socket = control.with_extension("backup");
