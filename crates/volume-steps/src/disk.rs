@@ -361,7 +361,13 @@ fn grow_file_system(local: &LocalVolume, size: u64) -> Result<u64> {
         || capacity(&device).map(|current| current >= size),
         |result| *result != Ok(false),
     )?;
-    ensure!(has_grown, No, "{device} has not grown to {}", bytes(size));
+    ensure!(
+        has_grown,
+        No,
+        "{device} has not grown to {}",
+        bytes(size),
+        help = "It gets that size at the next switchover."
+    );
 
     process::run("mountpoint", &["--quiet", &mount.mount_point])?;
     match mount.kind.as_str() {

@@ -23,6 +23,7 @@ class Events:
         self.disturbed: set[str] = set()
         self.off: Nspawn | None = None
         self.interrupts = False
+        self.sizes = itertools.count(336, 16)
 
     def deal(self) -> Iterator[Callable[[], None]]:
         """Deals from a shuffled deck, so that a short run still sees most kinds."""
@@ -30,7 +31,7 @@ class Events:
         deck += [self.maintenance, self.reboot, self.power_cut, self.blackout, self.partition, self.outage, self.pause, self.pin]
         deck += [self.crash, self.edit_file, self.rotate_key, self.verify, self.backup, self.drill, self.revert_voter]
         deck += [self.job, self.query, self.restart_service] * 2
-        deck += [self.replace_disk, self.rehearse]
+        deck += [self.replace_disk, self.rehearse, self.grow]
         rare = self.rng.sample([self.replace_candidate, self.replace_witness, self.move_vote], 3)
         rounds = (self.rng.sample([*deck, event], len(deck) + 1) for event in itertools.cycle(rare))
         for event in itertools.chain([self.upgrade, self.use_new_features], itertools.chain.from_iterable(rounds)):
@@ -106,6 +107,15 @@ class Events:
         standby = self._any(self.site.candidates, *self.site.holders("store"))
         self.interrupts = self.rng.random() < 0.5
         self._run(self._any(self.site.nodes), f"volume replace-disk store {standby.name} --overwrite")
+
+    def grow(self) -> None:
+        """A container's device gets its new size only at a switchover."""
+        self.disturbed.add("store")
+        node, words = self._any(self.site.nodes), f"volume grow store --size {next(self.sizes)}M"
+        output = node.fail(f"hotspare {words} 2>&1")
+        assert "at the next switchover" in output, output
+        self._run(node, "switchover store")
+        self._run(node, words)
 
     def _replace(self, node: Nspawn, options: str = "") -> None:
         node.crash()

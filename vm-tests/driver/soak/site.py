@@ -91,7 +91,8 @@ class Site:
         nodes[0].succeed(
             "systemctl start ledger",
             f"{self.database.setup} --witness witness",
-            f"{SETUP} --group store --address {ADDRESSES['store']}/24 --unit ledger.service --data /srv/store --size 48M",
+            # Growing a mounted ext4 needs a capability that many containers lack.
+            f"{SETUP} --group store --address {ADDRESSES['store']}/24 --unit ledger.service --data /srv/store --size 320M --format xfs",
         )
         self.database.start_writer(client, ADDRESSES["default"])
         sh("ip", "address", "replace", "192.0.2.250/24", "dev", "br1")

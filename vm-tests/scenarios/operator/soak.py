@@ -1,5 +1,5 @@
 # One cluster lives through EVENTS random everyday events from SEED, and none may end in a surprise.
-# lab-packages: openssh-server rsync e2fsprogs libnbd-bin fuse3 postgresql-17
+# lab-packages: openssh-server rsync xfsprogs libnbd-bin fuse3 postgresql-17
 # lab-spares: cloud
 # lab-release: 0.5.0
 # lab-slow: yes
