@@ -3,6 +3,9 @@
 # lab-packages: openssh-server rsync e2fsprogs libnbd-bin fuse3 postgresql-17
 import re
 import tempfile
+import threading
+import time
+from pathlib import Path
 
 from cluster import LAB
 from data_site import DATA, SETUP, DataSite, run
@@ -13,10 +16,21 @@ MEMORY = "awk '/VmHWM/ { print $2 }' /proc/$(systemctl show -P MainPID hotspare-
 BALANCED = "SELECT sum(delta) = (SELECT sum(abalance) FROM pgbench_accounts) FROM pgbench_history"
 
 
+def watch_host():
+    """Records the processor time that a hypervisor has withheld, because that also pauses transactions."""
+    while alpha.process:
+        steal.append((time.time(), int(Path("/proc/stat").read_text().split()[8]) * 10))
+        time.sleep(0.05)
+
+
 def pgbench():
     """Returns the rate, and the longest transaction in milliseconds."""
-    output = alpha.succeed("cd $(mktemp -d); pgbench -U postgres -nl -c 4 -T 10 postgres; cut -d' ' -f3 * | sort -n | tail -n 1")
-    return float(re.search(r"tps = ([\d.]+)", output)[1]), int(output.split()[-1]) / 1000
+    output = alpha.succeed("cd $(mktemp -d); pgbench -U postgres -nl -c 4 -T 10 postgres; cut -d' ' -f3,5,6 * | sort -n | tail -n 1")
+    longest, seconds, microseconds = map(int, output.split()[-3:])
+    end = seconds + microseconds / 1e6
+    totals = [total for at, total in steal if at > end - longest / 1e6 - 0.05 and at < end + 0.1] or [0]
+    log.info(f"longest transaction: {longest / 1000:.0f} ms, with {totals[-1] - totals[0]} ms of steal time")
+    return float(re.search(r"tps = ([\d.]+)", output)[1]), longest / 1000
 
 
 def summarise(runs):
@@ -33,6 +47,8 @@ with tempfile.TemporaryDirectory(dir=LAB) as one, tempfile.TemporaryDirectory(di
     alpha.succeed(f"chown postgres {DATA}; runuser -u postgres -- {PROGRAMS}/initdb --wal-segsize=1 {DATA}/db; systemctl start app")
     alpha.succeed("pgbench -U postgres -qi -s 20 postgres")
     run(alpha, f"{SETUP} --data {DATA} --size 10G")
+    steal = []
+    threading.Thread(target=watch_host, daemon=True).start()
     pgbench()  # warms the caches
 
     plain, during = [pgbench(), pgbench()], []
@@ -52,6 +68,7 @@ with tempfile.TemporaryDirectory(dir=LAB) as one, tempfile.TemporaryDirectory(di
 
     beta.succeed("hotspare volume restore data --yes --discard --from /var/lib/hotspare-volumes/image", timeout=900)
     t.assertEqual(beta.succeed(f"psql -U postgres -Atc '{BALANCED}'").strip(), "t")
+    beta.wait_until_succeeds("hotspare status", timeout=30)
     t.assertGreaterEqual(share, 0.8)
     t.assertLess(longest, 200)
     t.assertLess(growth, 8)
