@@ -114,7 +114,7 @@ class Events:
         node, words = self._any(self.site.nodes), f"volume grow store --size {next(self.sizes)}M"
         output = node.fail(f"hotspare {words} 2>&1")
         assert "at the next switchover" in output, output
-        self._run(node, "switchover store")
+        self._run(self._any(self.site.candidates), "switchover store")
         self._run(node, words)
 
     def _replace(self, node: Nspawn, options: str = "") -> None:
