@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from nspawn import Nspawn
 from torture import HARMLESS_JOBS
 
+from soak.oracle import complaints
 from soak.site import ADDRESSES, CONFIG, SETUP, Site
 
 QUERIES = ["status -v", "health", "events", "metrics", "check", "config list", "voters", "explain timing", "what-if lost beta", "timeline store", "drift"]
@@ -184,6 +185,12 @@ class Events:
         time.sleep(self.rng.uniform(1, 8))
         for node in self.rng.sample(self.site.nodes, 3):
             node.unblock()
+        # A short outage is rightly reported as a near miss for a day.
+        self.site.await_service()
+        for node in self.site.candidates:
+            if f"on {node.name}: its lease went unrenewed" in str(complaints(node)):
+                node.log("clears a near miss")
+                node.succeed("systemctl reload hotspare-leased")
 
     def pause(self) -> None:
         self._run(self._any(self.site.candidates), "pause")
