@@ -9,7 +9,7 @@
 //! Every step carries the [`Recovery`] of its node. The node runs it when the plan resumes that node, when a step
 //! fails, or by itself when the command disappears. Before the commit it undoes the steps, and afterwards it starts the
 //! service on the new state. If the service does not start there, a second plan reverses the first.
-//! No node can do that alone, so interruptions are deferred from the commit until the service runs.
+//! No node can do that alone, so interruptions are deferred from the commit until the last change.
 
 mod cluster;
 mod wait;
@@ -248,7 +248,8 @@ impl Plan {
             let is_complete = Some(position) > last_change;
             if position.checked_sub(1) == last_change {
                 say_error!(
-                    "hotspare: the change is complete; the replicas sync even if you interrupt this command"
+                    "hotspare: the {} is complete; the replicas sync even if you interrupt this command",
+                    original.map_or("change", |_| "rollback")
                 );
                 cluster.close(); // A long resync must not block other commands.
             }
@@ -257,13 +258,10 @@ impl Plan {
                 && position == self.commit.as_ref().map_or(0, |it| it.position)
             {
                 interrupts::defer();
-                say_error!("hotspare: from here on, Ctrl-C waits until the service runs");
-            } else if matches!(step, Step::Wait(_))
-                && !self.steps[position..]
-                    .iter()
-                    .any(|it| matches!(it, Step::CheckService { .. }))
-                && (original.is_none() || is_complete)
-            {
+                say_error!(
+                    "hotspare: from here on, Ctrl-C waits until the change is complete or rolled back"
+                );
+            } else if is_complete || matches!(step, Step::Wait(Condition::Resynced { .. })) {
                 interrupts::deliver();
             }
             if matches!(step, Step::CheckService { .. } | Step::Distribute { .. }) {

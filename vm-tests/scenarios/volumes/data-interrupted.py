@@ -29,6 +29,12 @@ with subtest("Ctrl-C while the service starts on it"):
     signal_from(alpha, f"{ADD} --overwrite", "writing the configuration", "INT").succeed(f"mountpoint {DATA}")
     alpha.wait_until_succeeds("hotspare status", timeout=90)
 
+with subtest("Ctrl-C during a restore still leaves a standby"):
+    alpha.succeed("hotspare volume backup data --to /root/backup")
+    site.require(": > /root/acknowledged")
+    signal_from(alpha, "hotspare volume restore data --yes --from /root/backup", "writing the configuration", "INT")
+    t.assertNotIn("has not finished", alpha.wait_until_succeeds("hotspare status", timeout=90))
+
 with subtest("a lost terminal during the rollback of a removal"):
     site.require(f"mountpoint {DATA}")
     signal_from(witness, "hotspare volume remove data", "rolling back", "HUP").succeed(f"mountpoint {DATA}")

@@ -268,9 +268,10 @@ pub fn service_failure(
                     help = "For the cause, run there: journalctl -p err -e"
                 )));
             }
-            if state != shown && now - began > QUIET_PERIOD {
+            let without_countdown = state.replace(char::is_numeric, "");
+            if without_countdown != shown && now - began > QUIET_PERIOD {
                 say_error!("hotspare: {state}");
-                shown = state;
+                shown = without_countdown;
             }
         }
         cluster.sleep();
