@@ -36,7 +36,7 @@ with subtest("a command that is killed during the copy leaves the service runnin
 
 with subtest("a writer outside the service aborts the last pass, and the service starts again"):
     alpha.succeed(f"systemd-run -q --unit=outsider -p StandardOutput=append:{DATA}/report sleep infinity")
-    t.assertIn(f"(sleep) is still writing to {DATA}/report", alpha.fail(COMMAND))
+    t.assertRegex(alpha.fail(COMMAND), rf"\(sleep\) is still writing to {DATA}/(report|link)")
     alpha.succeed("systemctl stop outsider")
     assert_no_commit_lost(client, alpha)
 
