@@ -177,6 +177,7 @@ class Events:
         time.sleep(self.rng.uniform(2, 6))
         self.site.await_service()
         node.unblock()
+        self._clear_near_misses()
 
     def outage(self) -> None:
         self.disturbed |= set(ADDRESSES)
@@ -185,12 +186,16 @@ class Events:
         time.sleep(self.rng.uniform(1, 8))
         for node in self.rng.sample(self.site.nodes, 3):
             node.unblock()
-        # A short outage is rightly reported as a near miss for a day.
+        self._clear_near_misses()
+
+    def _clear_near_misses(self) -> None:
+        """A short network outage is rightly reported for a day."""
+        time.sleep(2)
         self.site.await_service()
         for node in self.site.candidates:
             if f"on {node.name}: its lease went unrenewed" in str(complaints(node)):
                 node.log("clears a near miss")
-                node.succeed("systemctl reload hotspare-leased")
+                node.succeed("systemctl restart hotspare-leased")
 
     def pause(self) -> None:
         self._run(self._any(self.site.candidates), "pause")
