@@ -22,7 +22,7 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 /// The space that is always left for the rest of the node.
 const RESERVE: u64 = 64 << 20;
 /// While the service writes, the backup rests this many times as long as it works, up to [`REST_MAX`] for a chunk.
-const REST_FACTOR: u32 = 6;
+const REST_FACTOR: u32 = 10;
 const REST_MAX: Duration = Duration::from_millis(20);
 
 pub struct Snapshot {
