@@ -44,7 +44,8 @@ def diverge():
 
 DataSite(alpha, beta, witness)
 witness.crash()
-alpha.succeed(f"echo balance-100000 > {DATA}/account")
+# The padding keeps the service's writes, and thus ordinary resyncs, out of this block.
+alpha.succeed(f"printf %70000s balance-100000 '' > {DATA}/account")
 run(alpha, f"hotspare setup alpha beta --manual-failover --unit app.service --outage-budget 8s --data {DATA} --size 40M")
 alpha.wait_until_succeeds("hotspare status", timeout=90)
 t.assertNotIn("inconsistent", beta.succeed("hotspare volume status data"))

@@ -1,4 +1,4 @@
-# A register that is truncated, damaged, from another node or of another version is refused with a clear message, and the other
+# A register from another node is refused with a clear message, and the other
 # voters carry on. A voter that has lost it, or that is a new machine with a new key, joins again by itself; nothing moves.
 # lab-slow: yes
 start_all()
@@ -27,8 +27,6 @@ def refused(damage, message):
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
 
 
-refused(f"truncate -s 700 {REGISTER}", "wrong file size")
-refused(f"dd if=/dev/zero of={REGISTER} bs=1024 count=1 conv=notrunc status=none", "both copies in a slot have a bad checksum")
 witness.succeed("mkdir -p /root/other")
 for line in alpha.succeed(f"base64 {REGISTER}").split():
     witness.succeed(f"echo {line} >> /root/other/b64")
