@@ -259,7 +259,7 @@ impl Plan {
             {
                 interrupts::defer();
                 say_error!(
-                    "hotspare: from here on, Ctrl-C waits until the change is complete or rolled back"
+                    "hotspare: from here on, Ctrl-C waits until the change is complete or reversed"
                 );
             } else if is_complete || matches!(step, Step::Wait(Condition::Resynced { .. })) {
                 interrupts::deliver();

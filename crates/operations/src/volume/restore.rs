@@ -318,7 +318,7 @@ impl Restore {
         let path = path.map_err(|failure| {
             reject(
                 failure.to_string(),
-                "Delete earlier copies, choose another directory with --keep-in",
+                "Free some space, choose another directory with --keep-in",
             )
         })?;
         Ok(Some((node, path)))
