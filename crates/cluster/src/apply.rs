@@ -215,14 +215,6 @@ fn activate(
             || (loaded == digest && secret::has_changed_since_load(LEASED))
     };
     let reloadable = running.filter(|status| !has_old_secret(&status.config));
-    let verb =
-        if reloadable.is_some_and(|status| status.config == digest || reload(LEASED, has_loaded)) {
-            "start" // It is already running; this starts the standby targets of new groups.
-        } else {
-            "try-restart"
-        };
-    // The lease client must know of an `abandon` first, or it would promote the chosen replica in the old generation.
-    apply_to_replicas(config, &me)?;
 
     // If this node was a candidate of a group earlier in this boot, the unit that enters standby is still active.
     let is_new =
@@ -233,12 +225,22 @@ fn activate(
         .map(|group| group.unit_name("hotspare-enter", "service"))
         .collect();
     systemctl::run_all("stop", &entries).with_exit(Exit::Unavailable)?;
-    control_unit(verb, LEASED)?;
-    systemctl::run_all("start", &entries).with_exit(Exit::Unavailable)?;
 
-    // Reload the arbiter last, so that renewals do not wait for the other daemons.
+    let is_reloaded =
+        reloadable.is_some_and(|status| status.config == digest || reload(LEASED, has_loaded));
+    if !is_reloaded {
+        control_unit("try-restart", LEASED)?;
+    }
+    // The voters follow at once. After a quorum override, they renew no lease until they have loaded it too.
     apply_to_quorum_disks(config, &me, &digest)?;
     apply_to_arbiter(config, &me, &digest)?;
+    // The lease client must know of an `abandon` first, or it would promote the chosen replica in the old generation.
+    apply_to_replicas(config, &me)?;
+
+    if is_reloaded {
+        control_unit("start", LEASED)?; // This starts the standby targets of new groups.
+    }
+    systemctl::run_all("start", &entries).with_exit(Exit::Unavailable)?;
 
     let voter = hotspare_node::active::voter_status();
     voter.iter().try_for_each(check_voter_list)?;

@@ -18,7 +18,9 @@ with subtest("a dry run and a declined question change nothing"):
     t.assertIn("[y/N]", alpha.fail(f'echo n | script -qec "{FORCE}" /dev/null'))
     alpha.fail("grep forced /etc/hotspare/cluster.kdl")
 
-with subtest("the service runs through the override"):
+with subtest("the service runs through the override, although the engine takes longer than a lease to restart"):
+    directory = "/run/systemd/system/hotspare-replicate@data.service.d"
+    alpha.succeed(f"mkdir -p {directory} && printf '[Service]\\nExecStartPre=+sleep 2\\n' >{directory}/slow.conf")
     log.info(alpha.succeed(f'echo y | script -qec "{FORCE}" /dev/null'))
     alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].copies == [\"alpha\"]'")
     written = wait_writes(alpha)
