@@ -5,7 +5,7 @@
 from fixtures.advice import follow, wait_for_action
 from nspawn import Nspawn
 from packages import logins
-from volumes import make_copies, wait_writes
+from volumes import make_copies, wait_equal, wait_writes
 
 
 def outdate(standby: Nspawn, primary: Nspawn) -> None:
@@ -41,6 +41,9 @@ with subtest("the only in-sync replica is on a dead node"):
     beta.succeed("ip neigh flush all")
     follow(beta, "on any node, run `hotspare config sync")
     follow(beta, "is missing or refused")
+    wait_equal(beta, alpha)
+    follow(alpha, "hotspare volume saved data")  # alpha has kept the writes that beta never received
+    alpha.succeed("hotspare volume saved data --discard")
     beta.wait_until_succeeds("hotspare status", timeout=90)
 
 with subtest("the only in-sync backing is replaced by a copy"):
