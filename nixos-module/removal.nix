@@ -142,7 +142,6 @@ in
         "multi-user.target"
         "hotspare.target"
       ];
-      wants = [ "hotspare.target" ];
       partOf = [ "hotspare.target" ];
       after = [
         "hotspare.target"
@@ -168,6 +167,9 @@ in
         done
       '';
     };
+    # That service must not want the target in turn. systemd keeps start jobs that want each other, so entering the
+    # standby role would cancel their stop.
+    systemd.targets.hotspare.wantedBy = [ "multi-user.target" ];
     # Stopping a group starts units in this slice.
     systemd.slices.hotspare.unitConfig.X-StopOnRemoval = false;
   };
