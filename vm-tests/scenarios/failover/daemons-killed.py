@@ -32,19 +32,20 @@ with subtest("the gate killed on the primary: the role moves, in order"):
     leads(beta, alpha)
     assert "the gate exited unexpectedly" in alpha.succeed("hotspare events")
 
-with subtest("both killed on the primary"):
+with subtest("both killed on the primary: the restarted lease client releases the term, and either node begins the next"):
     beta.succeed("systemctl kill -s KILL cluster-lease.service hotspare-leased.service")
-    alpha.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
-    leads(alpha, beta)
+    holder = alpha.wait_until_succeeds("hotspare status --json | jq -er '.groups[0] | select(.epoch > 2) | .holder'").strip()
+    primary, standby = {"alpha": (alpha, beta), "beta": (beta, alpha)}[holder]
+    leads(primary, standby)
 
 with subtest("both stopped on the primary: the watchdog or the lease's end, whichever is first"):
-    alpha.succeed("systemctl kill -s STOP hotspare-leased.service")
-    beta.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
-    alpha.succeed("systemctl kill -s CONT hotspare-leased.service")
-    leads(beta, alpha)
+    primary.succeed("systemctl kill -s STOP hotspare-leased.service")
+    standby.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
+    primary.succeed("systemctl kill -s CONT hotspare-leased.service")
+    leads(standby, primary)
 
 with subtest("what the client saw: the nodes in turn, never two at a time"):
     client.succeed("systemctl stop watcher")
     seen = json.loads(client.succeed("cat /tmp/seen"))
     log.info(f"longest outage: {seen['outage_ms']:.0f} ms")
-    t.assertEqual(seen["turns"], ["alpha", "beta", "alpha", "beta"])
+    t.assertEqual(seen["turns"], ["alpha", "beta", "alpha", "beta"] if primary is alpha else ["alpha", "beta", "alpha"])
