@@ -1,4 +1,4 @@
-# Adds a standby service.
+# Adds a standby service. nginx stops gracefully, so that only hotspare can end an open connection.
 {
   defaults =
     { pkgs, ... }:
@@ -6,4 +6,6 @@
       services.hotspare.groups.default.standbyServices = [ "keeper.service" ];
       systemd.services.keeper.serviceConfig.ExecStart = "${pkgs.coreutils}/bin/sleep infinity";
     };
+  nodes.alpha.systemd.services.nginx.serviceConfig.KillSignal = "SIGQUIT";
+  nodes.beta.systemd.services.nginx.serviceConfig.KillSignal = "SIGQUIT";
 }
