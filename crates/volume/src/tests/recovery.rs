@@ -249,3 +249,41 @@ fn a_pair_is_intact_only_after_both_sides_have_flushed() {
     harness.disconnect();
     assert_eq!(resync(&mut harness, 1), ALL);
 }
+
+/// Reconnects with a backlog of `blocks` writes, of which B then completes one in every `pace_ms`. Returns the whole
+/// seconds after which A gives up on B, if it does.
+fn seconds_until_removal(blocks: u64, pace_ms: u64, is_intact: bool) -> Option<u64> {
+    let mut harness = busy();
+    harness.connected = false; // The backlog is lost with the connection.
+    for block in 10..10 + blocks {
+        harness.submit(write_block(block));
+        harness.differing.insert((B, block * BLOCK));
+    }
+    if !is_intact {
+        harness.restart(B, harness.image(B));
+    }
+    harness.stalled.insert(B);
+    harness.connect();
+
+    let began = harness.now;
+    while let Some((node, id, task)) = harness.stalled_tasks.pop_front() {
+        if matches!(task, DiskTask::Write { .. }) {
+            harness.run(pace_ms);
+        }
+        if !harness.requested_sets.is_empty() {
+            return Some(harness.now.saturating_sub(began).as_secs());
+        }
+        let done = harness.done(node, id, task);
+        harness.input(node, done);
+    }
+    assert_eq!(harness.completed.len() as u64, 3 + blocks);
+    None
+}
+
+#[test]
+fn a_backlog_gets_the_same_time_after_a_change_of_link() {
+    assert_eq!(seconds_until_removal(30, 200, true), None);
+    assert_eq!(seconds_until_removal(50, 500, true), Some(20));
+    assert_eq!(seconds_until_removal(30, 2500, true), Some(2));
+    assert_eq!(seconds_until_removal(30, 200, false), Some(2));
+}
