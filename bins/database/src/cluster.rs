@@ -6,6 +6,7 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::Reason;
 use hotspare_daemon::{active_config, identity};
 use hotspare_ipc::replica::{ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord};
+use hotspare_ipc::status::links;
 use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, gate_files};
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
@@ -44,10 +45,16 @@ impl Peer {
         })
     }
 
-    /// Tries the links in order. Returns the first one that works with its answer, or else the last error.
+    /// Returns the first link that works with its answer, or else the last error. Lossy links come last, because one
+    /// can answer a query and still be unfit for replication.
     pub fn reach<T>(&self, attempt: impl Fn(IpAddr) -> Result<T>) -> Result<(IpAddr, T)> {
+        let mut lossy = links::query(REPLY_TIMEOUT).unwrap_or_default();
+        lossy.retain(|link| link.quality.is_some_and(|it| it.loss_percent.is_some()));
+        let mut links = self.links.clone();
+        links.sort_by_key(|link| lossy.iter().any(|it| it.link.parse() == Ok(*link)));
+
         let mut result = Err(error("it has no link"));
-        for &link in &self.links {
+        for link in links {
             result = result.or_else(|_| Ok((link, attempt(link)?)));
         }
         result
