@@ -1,4 +1,4 @@
-# Debian's own PostgreSQL, nginx and podman in a role: unattended-upgrades and needrestart work on both nodes and move nothing, and a container ends
+# Debian's own PostgreSQL, nginx and podman in a role: unattended-upgrades and needrestart work on both nodes and move nothing, and a container stops
 # with the lease.
 # lab-stock: trixie postgresql needrestart unattended-upgrades dpkg-repack apt-utils podman crun busybox-static
 from packages import build, install, logins
@@ -55,9 +55,13 @@ for node in (beta, alpha):
         t.assertEqual(alpha.succeed("hotspare status --json | jq .groups[0].epoch"), epoch)
         beta.fail("pgrep -x 'postgres|nginx'")
 
-with subtest("the primary is cut off: the container and the database are gone when the other node has the lease"):
+with subtest("the primary is cut off: the container and the database are frozen when the other node has the lease, and are killed later"):
     alpha.wait_until_succeeds("pgrep -x busybox")
     alpha.block()
     beta.wait_for_unit("cluster-lease.service")
-    alpha.fail("pgrep -r R,S,D -x 'busybox|postgres|nginx'")
+    services = "pgrep -r R,S,D -x 'busybox|postgres|nginx'"
+    for pid in alpha.succeed(services).split():
+        alpha.succeed(f"grep -x 'frozen 1' /sys/fs/cgroup$(sed -n s/^0:://p /proc/{pid}/cgroup)/cgroup.events")
     beta.wait_until_succeeds("pgrep -x busybox && pg_isready")
+    alpha.unblock()
+    alpha.wait_until_fails(services, timeout=20)
