@@ -68,10 +68,49 @@ fn run(former: &LastRecords, records: &Receiver<FailoverRecord>) {
     );
 
     for first in records {
-        moves::add(&mut all, first);
-        records.try_iter().for_each(|new| moves::add(&mut all, new));
+        for new in std::iter::once(first).chain(records.try_iter()) {
+            add_or_correct(&mut all, new);
+        }
         if let Err(failure) = files::write(paths::MOVES, moves::text(&all), 0o644) {
             tracing::warn!("{failure}; the last failover is recorded only in the journal");
         }
+    }
+}
+
+/// Appends `new`, in place of its group's last record if that describes the same failover.
+fn add_or_correct(all: &mut Vec<FailoverRecord>, new: FailoverRecord) {
+    match all.iter_mut().rfind(|old| old.group == new.group) {
+        Some(last) if last.epoch == new.epoch => *last = new,
+        _ => moves::add(all, new),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_corrected_outage_replaces_the_first_figure() {
+        let record = |(group, epoch, out_ms): (&str, u64, u64)| FailoverRecord {
+            group: group.into(),
+            epoch,
+            at_ms: 0,
+            from: Some("alpha".into()),
+            out_ms: Some(out_ms),
+            to: "beta".into(),
+        };
+        let mut all = Vec::new();
+        for new in [
+            ("db", 2, 100),
+            ("web", 2, 200),
+            ("db", 2, 9000),
+            ("db", 4, 300),
+        ] {
+            add_or_correct(&mut all, record(new));
+        }
+        assert_eq!(
+            all,
+            [("db", 2, 9000), ("web", 2, 200), ("db", 4, 300)].map(record)
+        );
     }
 }

@@ -26,7 +26,7 @@ const SEARCH_WINDOW_US: u64 = 600_000_000;
 /// An observation that precedes a logged stop by less than this describes that stop.
 const OBSERVATION_SLACK_US: u64 = 100_000;
 const FIELDS: &str = "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON,\
-    HOTSPARE_SILENT_USEC,HOTSPARE_OUTAGE_USEC";
+    HOTSPARE_SILENT_USEC,HOTSPARE_OUTAGE_USEC,HOTSPARE_AGE_USEC";
 
 /// The relevant fields of a journal record.
 #[derive(Clone, Debug, Deserialize)]
@@ -53,6 +53,8 @@ struct Record {
     silent_us: String,
     #[serde(rename = "HOTSPARE_OUTAGE_USEC", default)]
     outage_us: String,
+    #[serde(rename = "HOTSPARE_AGE_USEC", default)]
+    age_us: String,
     /// The node whose journal contains the record.
     #[serde(skip)]
     node: String,
@@ -228,8 +230,13 @@ fn build(
     let restored = later(id::SERVICE_RESTORED)
         .find(|it| it.node == granted.node && it.epoch() == epoch && !it.peer.is_empty());
 
-    let last_served =
-        restored.and_then(|record| record.at.checked_sub(record.outage_us.parse().ok()?));
+    // The end of an outage is logged only after the services' probation. Earlier releases logged it at once.
+    let ended = restored.and_then(|it| it.at.checked_sub(it.age_us.parse().ok()?));
+    let last_served = restored.and_then(|it| {
+        ended
+            .unwrap_or(it.at)
+            .checked_sub(it.outage_us.parse().ok()?)
+    });
     let (logged_at, logged) = outage_start(group, records, granted, &from);
     // A stop that the old primary logged is exact, unless clients had lost the service before it.
     let observed =
@@ -270,7 +277,7 @@ fn build(
         estimated: logged.is_none() && observed.is_none() && began < granted.at,
         observed: observed.is_some(),
         granted_ms: since(granted.at),
-        out_ms: up.map(|up| since(up.at)),
+        out_ms: up.map(|up| since(up.at.max(ended.unwrap_or_default()))),
         answered_ms: answered.map(|record| since(record.at)),
         timeline_events,
         away: Vec::new(),
@@ -475,6 +482,25 @@ mod tests {
         )
         .unwrap();
         build(&config, &config.groups[0], epoch, records).unwrap()
+    }
+
+    #[test]
+    fn an_outage_that_is_logged_late_keeps_its_length() {
+        let plain = timeline(None);
+        let is_up = |it: &&Record| it.id == id::ROLE_UP && it.epoch() == plain.epoch;
+        for (start_us, out_ms) in [(0, 9000), (20_000_000, 29_000)] {
+            let mut records = records();
+            let up = records.iter().find(is_up).unwrap().clone();
+            records.push(Record {
+                at: up.at + start_us + 5_000_000,
+                id: id::SERVICE_RESTORED.into(),
+                peer: plain.from.clone(),
+                outage_us: (9_000_000 + start_us).to_string(),
+                age_us: "5000000".into(),
+                ..up
+            });
+            assert_eq!(timeline_of(&records, None).out_ms, Some(out_ms));
+        }
     }
 
     fn timeline(epoch: Option<u64>) -> Timeline {

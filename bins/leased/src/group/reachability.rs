@@ -36,6 +36,12 @@ impl OutageTracker {
         }
     }
 
+    /// Returns the observed outage of the takeover from `previous`, unless that node runs an earlier release.
+    pub fn takeover_outage(&self, previous: NodeId) -> Option<Duration> {
+        let (node, outage) = self.takeover.as_ref()?;
+        (*node == previous).then(|| outage.end.saturating_sub(outage.start))
+    }
+
     /// Records a change of a unit's state.
     pub fn note_unit(&mut self, unit: &str, active: bool) {
         if active || !self.is_primary {
@@ -119,7 +125,7 @@ impl GroupDriver {
             }
             (Some(since), None) if tracker.monitor.is_reached() && is_complete => {
                 tracker.unreachable_since = None;
-                self.log_restored(me, None, now.saturating_sub(since));
+                self.log_restored(me, None, since..now, now);
             }
             _ => {}
         }
@@ -166,21 +172,20 @@ impl GroupDriver {
             .max()
     }
 
-    /// Logs and returns the observed outage of the takeover from `previous`, unless that node runs an earlier release.
+    /// Logs the observed outage of the takeover from `previous`.
     pub(super) fn finish_takeover(
         &mut self,
         config: &Config,
         me: &Node,
         previous: NodeId,
-    ) -> Option<Duration> {
-        let (_, outage) = self
-            .outages
-            .takeover
-            .take()
-            .filter(|(node, _)| *node == previous)?;
-        let outage = outage.end.saturating_sub(outage.start);
-        self.log_restored(me, Some(config.node_name(previous)), outage);
-        Some(outage)
+        now: Timestamp,
+    ) {
+        if let Some((node, outage)) = self.outages.takeover.take()
+            && node == previous
+        {
+            let now = Duration::from_nanos(now.boot);
+            self.log_restored(me, Some(config.node_name(node)), outage, now);
+        }
     }
 
     /// Returns whether a takeover is waiting for [`Self::finish_takeover`].
@@ -188,13 +193,22 @@ impl GroupDriver {
         self.outages.takeover.is_some()
     }
 
-    fn log_restored(&self, me: &Node, previous: Option<&str>, outage: Duration) {
+    fn log_restored(
+        &self,
+        me: &Node,
+        previous: Option<&str>,
+        outage: Range<Duration>,
+        now: Duration,
+    ) {
+        let age = now.saturating_sub(outage.end);
+        let outage = outage.end.saturating_sub(outage.start);
         let group = &self.config.name;
         let mut fields = vec![
             ("GROUP", group.clone()),
             ("NODE", me.name.clone()),
             ("EPOCH", self.lease.status().epoch.0.to_string()),
             ("OUTAGE_USEC", outage.as_micros().to_string()),
+            ("AGE_USEC", age.as_micros().to_string()),
         ];
         fields.extend(previous.map(|node| ("PEER", node.to_owned())));
         let message = format!(

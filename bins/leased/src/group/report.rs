@@ -49,6 +49,8 @@ pub struct ReportState {
     moved: Option<Sighting>,
     /// The last local epoch recorded in the history.
     recorded_epoch: Option<Epoch>,
+    /// The last local epoch whose services have passed their probation.
+    confirmed_epoch: Option<Epoch>,
 }
 
 impl ReportState {
@@ -56,6 +58,7 @@ impl ReportState {
     pub fn after(former: Option<Epoch>) -> Self {
         Self {
             recorded_epoch: former,
+            confirmed_epoch: former,
             ..Self::default()
         }
     }
@@ -81,13 +84,7 @@ impl GroupDriver {
         let status = self.lease.status();
         let condition = self.condition(&status, me);
         if is_primary(condition) {
-            let is_recorded = self.reported.recorded_epoch == Some(status.epoch);
-            let is_new = !self.is_up_for(PROBATION);
-            if is_recorded || !self.is_down() && !self.supervisor.is_on_probation(is_new) {
-                self.record_primary(config, me, now, status.epoch, history);
-            } else {
-                self.reported.moved = None;
-            }
+            self.record_primary(config, me, now, status.epoch, history);
         } else if let Some((silent, node)) = status
             .peers
             .iter()
@@ -183,7 +180,8 @@ impl GroupDriver {
         }
     }
 
-    /// Notes that the role is up, and records a failover once per epoch.
+    /// Records a failover as soon as the role is up. If a service turns out to be down during its probation, the
+    /// outage is withdrawn, and corrected once the service is up.
     fn record_primary(
         &mut self,
         config: &Config,
@@ -192,14 +190,29 @@ impl GroupDriver {
         epoch: Epoch,
         history: &History,
     ) {
-        let last_primary = self.reported.last_primary.replace(Sighting {
-            node: me.id,
-            at: now,
-            silent: Duration::ZERO,
-        });
-        let observed =
-            self.finish_takeover(config, me, last_primary.map_or(me.id, |last| last.node));
-        if self.reported.recorded_epoch.replace(epoch) == Some(epoch) {
+        let was_confirmed = self.reported.confirmed_epoch == Some(epoch);
+        if !was_confirmed && self.is_down() {
+            self.reported.moved = None;
+            return;
+        }
+
+        let last_primary = self.reported.last_primary;
+        let previous = last_primary.map_or(me.id, |last| last.node);
+        let observed = self.outages.takeover_outage(previous);
+        let is_confirmed =
+            was_confirmed || !self.supervisor.is_on_probation(!self.is_up_for(PROBATION));
+        if is_confirmed {
+            self.finish_takeover(config, me, previous, now);
+            self.reported.confirmed_epoch = Some(epoch);
+            self.reported.last_primary = Some(Sighting {
+                node: me.id,
+                at: now,
+                silent: Duration::ZERO,
+            });
+        }
+        let is_first = self.reported.recorded_epoch.replace(epoch) != Some(epoch);
+        let is_correction = is_confirmed && !was_confirmed && self.reported.moved.is_none();
+        if !is_first && !is_correction {
             return;
         }
 
