@@ -47,7 +47,7 @@ fn other_detection(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
-const BY_OUTCOME: [(&str, Scenario); 31] = [
+const BY_OUTCOME: [(&str, Scenario); 33] = [
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
     ("AcceptIgnoresLease", Scenario::ThreeVoters),
@@ -62,6 +62,8 @@ const BY_OUTCOME: [(&str, Scenario); 31] = [
     ("RenewalsIgnoreBallots", Scenario::RestoredWitness),
     ("ReadmissionFromMinority", Scenario::Force),
     ("SurvivorsNotMerged", Scenario::Force),
+    ("SuspensionSurvivesOverride", Scenario::Force),
+    ("SoloHolderSuspends", Scenario::ManualPair),
     ("PromiseIgnoredInPrepare", Scenario::Pin),
     ("PinEchoedBeforeStored", Scenario::Pin),
     ("PinWithoutEchoes", Scenario::Pin),
