@@ -7,7 +7,7 @@ use std::process::ExitCode;
 /// Traces `seed` with the rule disabled, or searches for a seed that detects the fault.
 #[cfg(feature = "faults")]
 pub fn drill(name: &str, seed: Option<u64>, profiles: &[Profile], table: Option<&str>) -> ExitCode {
-    use hotspare_volume::fault::disable_rule;
+    use hotspare_volume::fault::{VolumeFault, disable_rule};
     let all: Vec<_> = seeded()
         .into_iter()
         .filter(|(fault, ..)| name.is_empty() || format!("{fault:?}") == name)
@@ -41,9 +41,13 @@ pub fn drill(name: &str, seed: Option<u64>, profiles: &[Profile], table: Option<
                 {
                     // The rules for restored disks matter only in profiles that restore disks.
                     let restores = ["R11", "R12"].contains(rule);
+                    // This fault takes some hundred runs with three replicas, so other profiles would use up its time.
+                    let is_rare =
+                        *fault == VolumeFault::RollbackBySequenceOnly && profiles.len() > 1;
                     let fitting = profiles
                         .iter()
-                        .filter(|profile| !restores || profile.restores.is_some());
+                        .filter(|profile| !restores || profile.restores.is_some())
+                        .filter(|profile| !is_rare || profile.name == "restored-three");
                     let row = match unit_test(*fault) {
                         Some(name) => Some(format!("unit test `{name}` | | | ")),
                         None => find_violation(*fault, &fitting.cloned().collect::<Vec<_>>()),
@@ -123,9 +127,7 @@ fn find_violation(
 fn unit_test(fault: hotspare_volume::fault::VolumeFault) -> Option<&'static str> {
     use hotspare_volume::fault::VolumeFault as F;
     match fault {
-        F::PageBeforeSuperblock => {
-            Some("a_write_waits_until_it_is_counted_that_its_region_is_marked")
-        }
+        F::PageBeforeSuperblock => Some("a_write_waits_for_the_superblock_that_follows_its_intent"),
         F::IntactTooEarly => Some("a_pair_is_intact_only_after_both_sides_have_flushed"),
         F::IntactAfterDiskError => Some("a_disk_error_causes_a_full_comparison"),
         F::StaleRecordUsed => Some("a_missing_or_stale_record_causes_a_full_comparison"),
