@@ -148,13 +148,13 @@ impl GroupDriver {
             .iter()
             .filter(|(unit, _)| has_failed(unit));
         let units = units.map(|(_, since)| clock::now().longest_since(*since));
-        let units = units.chain(self.supervisor.unanswered_for());
+        let unanswered = self.supervisor.unanswered_for(Instant::now());
 
         let probes = group
             .probes
             .iter()
             .enumerate()
-            .filter(|(index, _)| has_failed(&group.probe_unit(*index)));
+            .filter(|(index, _)| unanswered.is_none() && has_failed(&group.probe_unit(*index)));
         let checks = group
             .checks
             .iter()
@@ -169,6 +169,7 @@ impl GroupDriver {
         failed
             .map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout)
             .chain(units)
+            .chain(unanswered)
             .max()
     }
 

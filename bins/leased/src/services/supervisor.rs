@@ -583,15 +583,11 @@ impl Supervisor {
     }
 
     /// Returns for how long clients may have waited for the services that are being stopped.
-    pub fn unanswered_for(&self) -> Option<Duration> {
-        let waited = |it: &Finding| {
-            it.since.elapsed()
-                + self
-                    .evidence
-                    .probe(&it.unit)
-                    .map_or(SCAN_INTERVAL, WatchedProbe::round)
-        };
-        self.term.causes.iter().map(waited).max()
+    /// The first sign of the fault counts, so a probe's long interval does not blur what a scan has seen before it.
+    pub fn unanswered_for(&self, now: Instant) -> Option<Duration> {
+        let first = self.term.causes.iter().min_by_key(|it| it.since)?;
+        let probe = self.evidence.probe(&first.unit);
+        Some(now - first.since + probe.map_or(SCAN_INTERVAL, WatchedProbe::round))
     }
 
     /// Returns whether `unit` is a probe that is trying again, or a worker that has exited cleanly and will run again.

@@ -228,6 +228,24 @@ fn one_failed_check_does_not_undo_the_progress_that_a_probe_has_shown() {
 }
 
 #[test]
+fn an_outage_dates_from_the_first_sign_of_the_fault() {
+    // The scan's interval is 1 s, and the probe's interval and timeout are 3 s together.
+    for (sample, excess) in [(hung as fn(u64) -> Sample, 0), (idle, 1)] {
+        let mut primary = Primary::settled();
+        primary.pass_probe();
+        primary.step(idle(0));
+        let last_answer = primary.now;
+        primary.step(sample(0));
+        primary.fail_probe(Errno::ETIMEDOUT);
+        assert!(primary.run(60, sample).is_some());
+
+        let waited = primary.supervisor.unanswered_for(primary.now);
+        let expected = primary.now - last_answer + Duration::from_secs(excess);
+        assert_eq!(waited, Some(expected));
+    }
+}
+
+#[test]
 fn a_fault_after_a_cure_is_a_new_one() {
     for (healthy, moves) in [(30, false), (70, true)] {
         let mut primary = Primary::settled();
