@@ -1,17 +1,23 @@
-# The expressions that ./check evaluates.
-nixpkgs:
+# The expressions that ./check evaluates. `source` is the store path of the package's source.
+nixpkgs: source:
 let
-  inherit (import nixpkgs) lib;
+  inherit (import nixpkgs) lib legacyPackages;
+  pkgs = legacyPackages.${builtins.currentSystem};
+  # Copying the source again would take longer than evaluating a system.
+  package = pkgs.callPackage ../../packaging/nix/package.nix {
+    rustPlatform.buildRustPackage =
+      arguments: pkgs.rustPlatform.buildRustPackage (arguments // { src = builtins.storePath source; });
+  };
   evaluate =
     host: modules:
     lib.nixosSystem {
       modules = modules ++ [
         ../../nixos-module
-        ({ pkgs, ... }: {
+        {
           networking.hostName = host;
           nixpkgs.hostPlatform = builtins.currentSystem;
-          services.hotspare.package = pkgs.callPackage ../../packaging/nix/package.nix { };
-        })
+          services.hotspare = { inherit package; };
+        }
       ];
     };
   withVolumeExample =
