@@ -21,19 +21,21 @@ help:    ## List the targets
 demo:    ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
 	@vm-tests/tools.sh demo
 	@BUILD_PROFILE=$(or $(BUILD_PROFILE),demo) vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
-test: TIME = 60
+test-ci: TIME = 60
 test test-ci: QUICK = 1
 # All suites share the build of the unit tests.
-test: SIM_BUILD = dev
+test test-ci: SIM_BUILD = dev
 test test-ci smoke: export BUILD_PROFILE ?= dev
 # Steps that depend on timing run alone.
-test:    ## Run the main test suites, and print the time of each step
+test:    ## Run the main test suites, and print the time of each step; TIME=60 adds `make sim`
 	@vm-tests/tools.sh lab
-	@$(STEPS) 'compile & alltools, smoke-machines' 'check & nix COMPILED=1' unit 'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' \
+	@$(STEPS) 'compile & alltools, smoke-machines' 'check & nix COMPILED=1' unit \
+		$(if $(TIME),'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)') \
 		$(if $(filter 0,$(QUICK)),'lab QUICK=0',smoke)
-test-ci: ## Run what CI runs after `make test`: lintian, all quick scenarios and a slice of the matrix
+test-ci: ## Run what CI runs after `make test`: lintian, the simulators, all quick scenarios and a slice of the matrix
 	@vm-tests/tools.sh lab lintian
-	@$(STEPS) 'compile, lintian COMPILED=1 & machines QUICK=$(QUICK)' 'lab QUICK=$(QUICK)' matrix-slice
+	@$(STEPS) 'compile, lintian COMPILED=1 & machines QUICK=$(QUICK)' \
+		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
 test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE EARLIER=1 NAME=proof
 	@python3 -B vm-tests/driver/full_run.py \
 		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(if $(filter-out 0,$(EARLIER)),--earlier) $(NAME)
