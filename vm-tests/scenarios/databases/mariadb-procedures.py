@@ -22,10 +22,10 @@ with subtest("setup checks the room for the binary log, and says that it moves")
     t.assertIn("The binary log moves from /srv/log/own", db.set_up())
     db.expect_protected(alpha)
 
-with subtest("a dump replaces the stamp, and the primary stays"):
-    old = "REPLACE mysql.hotspare_stamp (replicated, generation, number) VALUES (0, 'abc', 1), (1, 'abc', 1)"
-    sql(alpha, f"{old}; DO SLEEP(4); DROP TABLE mysql.hotspare_stamp; DO SLEEP(8)")
+with subtest("a dump of this cluster replaces the stamp without a failover or a clone"):
+    alpha.succeed("mariadb-dump --single-transaction mysql hotspare_stamp > /root/dump; sleep 2; mariadb mysql < /root/dump; sleep 6")
     db.expect_protected(alpha)
+    t.assertEqual(logged(beta, "cloning from"), 1)
 
 for value in ("4", "2"):
     with subtest(f"innodb_ft_min_token_size becomes {value} without a failover or a clone"):
@@ -35,6 +35,12 @@ for value in ("4", "2"):
             db.expect_protected(alpha)
         t.assertEqual([sql(node, "SELECT @@innodb_ft_min_token_size") for node in (alpha, beta)], [value, value])
         t.assertEqual((logged(alpha, "cloning from"), logged(beta, "cloning from")), (0, 1))
+
+# The standby cannot tell this stamp from abandoned data, so it may clone.
+with subtest("another cluster's dump replaces the stamp, and the primary stays"):
+    old = "REPLACE mysql.hotspare_stamp (replicated, generation, number) VALUES (0, 'abc', 1), (1, 'abc', 1)"
+    sql(alpha, f"{old}; DO SLEEP(4); DROP TABLE mysql.hotspare_stamp; DO SLEEP(8)")
+    db.expect_protected(alpha)
 
 with subtest("a backup is rolled forward to the time before a mistake"):
     alpha.succeed("mariadb-backup --backup --user=root --target-dir=/srv/backup; mariadb-backup --prepare --target-dir=/srv/backup", timeout=TIMEOUT)
