@@ -404,7 +404,11 @@ impl Supervisor {
     fn handle(&mut self, finding: &Finding, holding: &Holding, now: Instant) -> Option<Decision> {
         let unit = &finding.unit;
         let action = self.judge(finding, holding, now)?;
+        let is_probe = self.evidence.probe(unit).is_some();
+        // A member that is down or hung explains a probe's failure, so the healthy ones keep running.
+        let is_down = |it: &Service| it.failure.is_some() || it.is_listed && !it.is_active();
         let cannot_restart = !self.term.stopping.is_empty()
+            || is_probe && self.evidence.services.iter().any(is_down)
             || !self.evidence.services.iter().any(|it| {
                 it.phase != Phase::Stopped
                     && (it.unit == *unit || Some(&it.unit) != self.replica.as_ref())
@@ -421,9 +425,11 @@ impl Supervisor {
             Fault::Failed | Fault::Unanswered | Fault::Rejected => "exit-code",
         };
         let failure = format!("{unit} ({what})");
-        self.begin_stop(finding, now);
-        if self.evidence.probe(unit).is_some() {
+        if is_probe {
             self.limit_stops(now);
+        }
+        if action == Action::Move || self.term.stopping.is_empty() {
+            self.begin_stop(finding, now);
         }
 
         if action == Action::Move {

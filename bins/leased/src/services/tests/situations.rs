@@ -246,6 +246,31 @@ fn an_outage_dates_from_the_first_sign_of_the_fault() {
 }
 
 #[test]
+fn a_probe_restarts_healthy_members_only_if_no_other_explains_its_failure() {
+    let restarted = |has_failed: bool, sample: fn(u64) -> Sample| {
+        let mut primary = Primary::settled();
+        primary.holding.has_successor = false;
+        primary.fail_probe(Errno::ETIMEDOUT);
+        primary.others.push(Service {
+            unit: "db.service".into(),
+            invocation: "db".into(),
+            ..primary.service.clone()
+        });
+        if has_failed {
+            primary.service.phase = Phase::Stopped;
+            // Each attempt to start it clears its failure first.
+            primary.service.is_listed = true;
+        }
+        primary.run(8, sample);
+        let recoveries = primary.supervisor.recoveries();
+        Vec::from_iter(recoveries.iter().map(|it| it.unit.clone()))
+    };
+    assert_eq!(restarted(false, idle), ["web.service", "db.service"]);
+    assert_eq!(restarted(false, hung), ["web.service"]);
+    assert!(restarted(true, idle).is_empty());
+}
+
+#[test]
 fn a_fault_after_a_cure_is_a_new_one() {
     for (healthy, moves) in [(30, false), (70, true)] {
         let mut primary = Primary::settled();
