@@ -1,10 +1,12 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
+use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 use hotspare_os::prelude::*;
 use hotspare_os::{paths, wait};
+use hotspare_ui::prompt::confirm;
 use std::time::Duration;
 
 /// The progress of the group's start on the new primary.
@@ -33,6 +35,24 @@ fn through_reload<T>(group: &str, mut request: impl FnMut() -> Result<T>) -> Res
             });
         if is_back { request() } else { Err(failure) }
     })
+}
+
+/// Warns if a possible target reports a fault, and asks on a terminal. The finding may be outdated, so it is no refusal.
+pub fn confirm_unhealthy_target(group: &str, to: Option<&str>) -> Result {
+    let candidates = group_status(group).into_iter().flat_map(|it| it.candidates);
+    for node in candidates.filter(|it| it.ready && !it.holder && to.is_none_or(|to| to == it.name))
+    {
+        let mut reasons = node.reasons.iter().flatten();
+        if let Some(reason) = reasons.find(|it| it.cause == Cause::Unhealthy) {
+            say_error!(
+                "hotspare: warning: {} is unhealthy: {}",
+                node.name,
+                reason.text
+            );
+            confirm("Switch over anyway?")?;
+        }
+    }
+    Ok(())
 }
 
 /// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.

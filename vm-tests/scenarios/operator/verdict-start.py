@@ -118,6 +118,10 @@ with subtest("a fault that the running service does not notice counts before and
     alpha.succeed("hotspare switchover")
     alpha.fail("hotspare status")
     expect_fault("alpha: nginx.service: cannot start")
+    for node in (beta, alpha):
+        asked = node.fail("echo n | script -qec 'hotspare switchover' /dev/null")
+        t.assertRegex(asked, r"(?s)alpha is unhealthy: nginx.service: cannot start.*Switch over anyway.*no changes were made")
+    beta.require_unit_state("nginx.service")
     alpha.succeed("rm /etc/nginx/conf.d/broken.conf")
     wait_until_ok()
 
