@@ -29,6 +29,7 @@ with subtest("nginx hangs"):
 with subtest("nginx has a typo in its configuration"):
     alpha.fail("echo 'typo;' > /etc/nginx/conf.d/typo.conf; systemctl restart nginx")
     alpha.wait_until_succeeds("(! hotspare status -v) | grep 'cluster-probe-1.service fails.*refused'")
-    time.sleep(25)  # several attempts to start it
+    attempts = "journalctl -o cat -u nginx | grep -c '^Failed to start'"
+    alpha.wait_until_succeeds(f"test $({attempts}) -ge {int(alpha.succeed(attempts)) + 3}", timeout=60)
     alpha.succeed("rm /etc/nginx/conf.d/typo.conf; systemctl restart nginx")
     expect_only_nginx_restarted()
