@@ -73,13 +73,20 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
                 .get(url)
                 .call()
                 .map(drop)
-                .map_err(|error| error.to_string())
+                .map_err(|error| match error {
+                    ureq::Error::Timeout(_) => timed_out(timeout),
+                    error => error.to_string(),
+                })
         }
         Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
             .map(drop)
             .map_err(|error| error.to_string()),
         Kind::Exec { program, arguments } => exec(program, arguments, timeout),
     }
+}
+
+fn timed_out(timeout: Duration) -> String {
+    format!("timed out after {} ms", timeout.as_millis())
 }
 
 fn exec(program: &Path, arguments: &[String], timeout: Duration) -> Result<(), String> {
@@ -107,7 +114,22 @@ fn exec(program: &Path, arguments: &[String], timeout: Duration) -> Result<(), S
     match wait_or_abandon(program, child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),
         Ok(Some(status)) => Err(status.to_string()),
-        Ok(None) => Err(format!("timed out after {} ms", timeout.as_millis())),
+        Ok(None) => Err(timed_out(timeout)),
         Err(error) => Err(format!("cannot wait for the program: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_http_timeout_states_the_limit() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", silent.local_addr().unwrap());
+        assert_eq!(
+            ask(&Kind::Http { url }, Duration::from_millis(50)),
+            Err("timed out after 50 ms".into())
+        );
     }
 }
