@@ -109,7 +109,7 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Status { watch: true, .. } if node::config().is_some() => views::watch(),
         Command::Status { json, verbose, .. } => views::show_status(json, verbose),
         Command::Switchover { group, to } => {
-            switchover::confirm_unhealthy_target(&group, to.as_deref())?;
+            switchover::warn_of_unhealthy_target(&group, to.as_deref());
             match to {
                 Some(to) => switchover::switchover_to(group, to),
                 None => switchover::switchover(group, None),

@@ -6,8 +6,10 @@ use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 use hotspare_os::prelude::*;
 use hotspare_os::{paths, wait};
-use hotspare_ui::prompt::confirm;
+use hotspare_ui::prompt::is_interactive;
 use std::time::Duration;
+
+const SECONDS_TO_CANCEL: u64 = 10;
 
 /// The progress of the group's start on the new primary.
 #[derive(Debug)]
@@ -37,8 +39,11 @@ fn through_reload<T>(group: &str, mut request: impl FnMut() -> Result<T>) -> Res
     })
 }
 
-/// Warns if a possible target reports a fault, and asks on a terminal. The finding may be outdated, so it is no refusal.
-pub fn confirm_unhealthy_target(group: &str, to: Option<&str>) -> Result {
+/// Warns if a possible target reports a fault, and leaves a user at a terminal time to cancel.
+///
+/// The finding may be outdated, so it is no refusal. A question would block a script that inherits the terminal.
+pub fn warn_of_unhealthy_target(group: &str, to: Option<&str>) {
+    let mut has_warned = false;
     let candidates = group_status(group).into_iter().flat_map(|it| it.candidates);
     for node in candidates.filter(|it| it.ready && !it.holder && to.is_none_or(|to| to == it.name))
     {
@@ -49,10 +54,13 @@ pub fn confirm_unhealthy_target(group: &str, to: Option<&str>) -> Result {
                 node.name,
                 reason.text
             );
-            confirm("Switch over anyway?")?;
+            has_warned = true;
         }
     }
-    Ok(())
+    if has_warned && is_interactive() {
+        say_error!("Switching over in {SECONDS_TO_CANCEL} seconds. Press Ctrl-C to cancel.");
+        std::thread::sleep(Duration::from_secs(SECONDS_TO_CANCEL));
+    }
 }
 
 /// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.

@@ -25,6 +25,12 @@ def set_helper(dependency: str, program: str) -> None:
     )
 
 
+def switchover_on_terminal(reaction: str) -> str:
+    """Returns a command line that runs `reaction` after the warning, and types its output."""
+    user = f"timeout 20 sh -c 'until grep -q Ctrl-C /tmp/screen; do sleep 0.1; done'; {reaction}"
+    return f": > /tmp/screen; ({user}) | script -qefc 'env --default-signal hotspare switchover' /tmp/screen"
+
+
 start_all()
 wait_until_ok()
 
@@ -119,10 +125,16 @@ with subtest("a fault that the running service does not notice counts before and
     alpha.fail("hotspare status")
     expect_fault("alpha: nginx.service: cannot start")
     for node in (beta, alpha):
-        asked = node.fail("echo n | script -qec 'hotspare switchover' /dev/null")
-        t.assertRegex(asked, r"(?s)alpha is unhealthy: nginx.service: cannot start.*Switch over anyway.*no changes were made")
+        screen = node.fail(switchover_on_terminal(r"printf '\003'"))
+        t.assertRegex(screen, r"(?s)alpha is unhealthy: nginx.service: cannot start.*Ctrl-C to cancel")
+        t.assertNotIn("primary", screen)
     beta.require_unit_state("nginx.service")
-    alpha.succeed("rm /etc/nginx/conf.d/broken.conf")
+
+with subtest("a script that inherits a terminal needs no answer"):
+    screen = alpha.succeed(switchover_on_terminal("rm /etc/nginx/conf.d/broken.conf"))
+    t.assertRegex(screen, r"(?s)Ctrl-C to cancel.*this node is primary")
+    wait_until_ok()
+    alpha.succeed("hotspare switchover")
     wait_until_ok()
 
 beta.crash()
