@@ -272,6 +272,8 @@ pub fn render_support(
     files.extend(hostname::render(group, members, unit_files));
     files.extend(addresses::early_claim(group, unit_files));
     files.extend(roles::keep_network(group, unit_files));
+    let gated = group.units.iter().chain(members.keys());
+    files.extend(crate::shutdown::render(gated, unit_files));
 
     let backstop = "hotspare-backstop.service";
     files.insert(

@@ -15,6 +15,7 @@ pub mod node;
 mod probes;
 mod replica;
 mod roles;
+mod shutdown;
 mod stack;
 mod storage;
 pub mod suspension;

@@ -12,7 +12,8 @@ UNITS = {
         "remote-fs",
         f"[Unit]\nBefore=remote-fs.target\n{ONESHOT}sh -c 'until test -e /etc/go; do sleep 0.2; done'\nRemainAfterExit=yes",
     ),
-    "nginx.socket": ("sockets", "[Unit]\nPartOf=nginx.service\n[Socket]\nListenStream=/run/web.sock"),
+    # Debian's beanstalkd.socket has this explicit order.
+    "nginx.socket": ("sockets", "[Unit]\nPartOf=nginx.service\nBefore=sockets.target\n[Socket]\nListenStream=/run/web.sock"),
     "nginx.path": ("multi-user", "[Unit]\nPartOf=nginx.service\n[Path]\nPathExists=/etc/hostname"),
     "nginx.timer": ("timers", "[Timer]\nOnActiveSec=0"),
 }
