@@ -162,7 +162,10 @@ def hang(trial: Trial) -> None:
     trial.detection_time = service_faults.HANG_DETECTION_TIME
     trial.takeover_timeout = service_faults.HANG_RECOVERY_TIME
     with fresh_primary(trial):
-        trial.fail_over(lambda node: node.succeed(trial.workload.crash_command.replace("KILL", "STOP")))
+        trial.fail_over(
+            lambda node: node.succeed(trial.workload.crash_command.replace("KILL", "STOP")),
+            lambda node: node.succeed(trial.workload.resume),
+        )
 
 
 def reboot(trial: Trial) -> None:

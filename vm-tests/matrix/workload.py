@@ -38,6 +38,8 @@ class Workload:
     """The TCP or UDP port from which that state must send nothing once the successor has started."""
     crash: str = ""
     """A command that crashes the service. By default, `processes` receive SIGKILL. With STOP for KILL, it makes the service hang."""
+    resume: str = "true"
+    """A command that ends the hang of a service outside the group, which hotspare checks but never restarts."""
     omitted_faults: tuple[str, ...] = ()
     """The faults that do not apply, such as a hang where the kernel serves the clients."""
     optional_probe: bool = False

@@ -22,5 +22,6 @@ WORKLOAD = Workload(
     request=f"curl -fsS -m 1 -o /dev/null -w '%header{{x-proxy}}' http://{ADDRESS}/",
     names_node=True,
     crash="systemctl kill --signal=KILL haproxy",
+    resume="systemctl kill --signal=CONT haproxy",
     extra_check=address_avoids_dead_proxy,
 )
