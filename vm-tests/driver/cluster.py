@@ -36,7 +36,9 @@ PACKAGES = (
 )
 STABLE = "trixie"
 SUITE = os.environ.get("DEBIAN") or STABLE  # forky has the systemd and the message bus of NixOS
-if SUITE != STABLE:
+if SUITE == "bookworm":
+    PACKAGES = PACKAGES.replace("fence-agents-ipmilan,", "")  # Debian 12 has only one large package with all agents
+elif SUITE != STABLE:
     PACKAGES += ",dbus-broker"
 UNUSED_LAYER_SECONDS = 2 * 24 * 3600  # longer than any run
 # What a machine has on which somebody begins, and ssh.
@@ -72,8 +74,8 @@ NGINX = """server {
 
 def uml_kernel(log: Log) -> Path:
     """Returns the overlay layer that holds user-mode Linux and its modules."""
-    newer = f"{SUITE}-backports"
-    return uml.kernel(log, debian(log, f"linux-source/{newer}", "the source of Linux", newer), LAB)
+    newer = f"{STABLE}-backports"
+    return uml.kernel(log, debian(log, f"linux-source/{newer}", "the source of Linux", newer, STABLE), LAB)
 
 
 def machines_of(log: Log, kernel: str, add_packages: Callable[[Path], str] = str) -> tuple[type[Virtual], str]:

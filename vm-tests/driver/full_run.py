@@ -25,8 +25,13 @@ TESTS = REPO / "vm-tests"
 PROGRAMS = ("Cargo.toml", "Cargo.lock", "bins", "crates", "units", "packaging", "integrations")
 TEST_BED = [REPO / name for name in ("flake.nix", "nixos-module", "tests/nixos", "vm-tests/default.nix", "vm-tests/nixos")]
 LABS = 2
+# The gate, suspension and shutdown depend on the version of systemd. These are prefixes of scenario names.
+ON_EVERY_SYSTEMD = ("gate-", "suspension", "shutdown", "stop-", "stays-gated", "cut-off", "daemons-killed", "strays-late", "undone-stop")
+# Together, these scenarios use every program.
+ON_FORKY = "power-cut switchover crash-loop probes scripts fenced volume-added valkey-failover from-cargo setup-findings isolate-network".split()
 # These would select only a part of a test, or other programs.
 OVERRIDES = "CAPTURE CUTS DEBIAN FAULT FAULTS HOTSPARE_LAB KERNEL LABS MAKEFLAGS MINUTES NAME NIXOS PART PROFILE QUICK RUNS SEED SEEDS SERVERS SPEC STALL WITHOUT"
+NEEDS_OLDER_LIBC = "needs packages that were built on Debian 12"
 BY_PRODUCT = re.compile(r"(^|/)(__pycache__/|[.#])|(~|\.orig|\.rej)$")
 
 
@@ -72,12 +77,11 @@ def with_inputs(paths: list[Path]) -> list[Path]:
 def scenarios(harness: str) -> list[Test]:
     runner = runpy.run_path(str(TESTS / "run"))
     test_bed = digest_of(TEST_BED, harness)
-    smoke = re.findall(r"^SMOKE = (.*)", (REPO / "Makefile").read_text(), re.MULTILINE)[0].split()
     tests = []
     for name, path in runner["SCENARIOS"].items():
         text = path.read_text()
         inputs = [*with_inputs([path]), path.with_suffix(".nix")]
-        obstacle = "needs packages that were built on Debian 12" if runner["needs_older_libc"](text) else ""
+        obstacle = NEEDS_OLDER_LIBC if runner["needs_older_libc"](text) else ""
         if runner["header"](text, "lab-nixpkgs") and not os.environ.get("NIXPKGS"):
             obstacle = "needs NIXPKGS"
 
@@ -87,8 +91,13 @@ def scenarios(harness: str) -> list[Test]:
         command = ["make", "-s", "vm" if is_virtual else "lab", f"NAME={name}"]
         is_nixos = path.parent.name == "nixos"
         tests.append(Test(name, command, digest_of(inputs, test_bed if is_nixos else harness), runs_alone, obstacle=obstacle))
-        if name in [*smoke, "setup-findings", "isolate-network"] or is_nixos and not is_virtual:
-            tests.append(replace(tests[-1], name=f"forky-{name}", command=[*command, "DEBIAN=forky"]))
+        test = tests[-1]
+        on_every_systemd = name.startswith(ON_EVERY_SYSTEMD)
+        if on_every_systemd or name in ON_FORKY or is_nixos and not is_virtual:
+            tests.append(replace(test, name=f"forky-{name}", command=[*command, "DEBIAN=forky"]))
+        if on_every_systemd:
+            reason = NEEDS_OLDER_LIBC if runner["has_newer_libc"]() else obstacle
+            tests.append(replace(test, name=f"bookworm-{name}", command=[*command, "DEBIAN=bookworm"], obstacle=reason))
         if path in runner["FLAKE_TESTS"] and not is_nixos:
             tests.append(Test(f"flake-{name}", [*command, "NIXOS=1"], digest_of(inputs, test_bed), runs_alone, obstacle=obstacle))
     return [test for test in tests if not test.name.startswith("bench-")]

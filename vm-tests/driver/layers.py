@@ -65,7 +65,7 @@ def with_packages(log: Log, base: Path, packages: Sequence[str], earlier: Sequen
         sh(*isolated, "sh", "-ec", INSTALL, "sh", lower, str(LAB / f"lists-{base.name}"), *packages)
 
     if SUITE != STABLE:
-        packages = [name.replace("postgresql-17", "postgresql-18") for name in packages]
+        packages = [name.replace("postgresql-17", "postgresql-15" if SUITE == "bookworm" else "postgresql-18") for name in packages]
         packages += ["openssh-client"] * ("openssh-server" in packages)  # no longer its dependency
     lower = with_packages(log, base, earlier) if earlier else str(base)
     if not packages:

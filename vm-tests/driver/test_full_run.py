@@ -58,6 +58,12 @@ class Resuming(unittest.TestCase):
         for name in ("vm-nbd", "saturation", "matrix-nginx", "proof", "faults"):
             self.assertTrue(runs_alone[name], name)
 
+    def test_the_gate_and_suspension_run_on_every_supported_systemd(self):
+        commands = [test.command[3:] for test in full_run.scenarios("")]
+        for name in ("gate-hung", "suspension"):
+            for suite in ([], ["DEBIAN=bookworm"], ["DEBIAN=forky"]):
+                self.assertIn([f"NAME={name}", *suite], commands)
+
     def test_each_vm_test_of_the_flake_runs_once_on_the_test_bed(self):
         on_test_bed = [test.command for test in full_run.scenarios("") if "NIXOS=1" in test.command or test.name.startswith("nixos-")]
         self.assertLessEqual({"power-cut", "volume", "switch"}, set(flake_tests().values()))
