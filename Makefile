@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness
+.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -7,8 +7,8 @@ PREFIX ?= /usr
 SIM_BUILD = sim
 TABLE = --table
 SLICE = --faults switchover,power-cut,dead-port,extra nginx haproxy controls
-# Together, these scenarios use every program.
-SMOKE = power-cut cut-off switchover crash-loop probes scripts fenced volume-added valkey-failover from-cargo
+# These need only the Debian tree of the demo.
+SMOKE = power-cut cut-off switchover crash-loop volume-added
 STEPS = env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps
 describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*\#\#/  \1\t/p" Makefile; done | expand -t 18
 
@@ -18,31 +18,30 @@ help:    ## List the targets
 	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice soak torture torture-disk torture-db)
 	@$(call describe,Protocol verification,sim sim-volume faults proof model mutants fuzz)
 	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench)
-demo:    ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
-	@vm-tests/tools.sh demo
-	@BUILD_PROFILE=$(or $(BUILD_PROFILE),demo) vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
+# These targets share one build, which is quicker without the data for later incremental builds.
+demo test test-ci smoke: export BUILD_PROFILE ?= dev
+demo test test-ci smoke: export CARGO_INCREMENTAL ?= 0
+demo: demotools ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
+	@vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
 test-ci: TIME = 60
 test test-ci: QUICK = 1
-# All suites share the build of the unit tests.
 test test-ci: SIM_BUILD = dev
-test test-ci smoke: export BUILD_PROFILE ?= dev
 # Steps that depend on timing run alone.
-test:    ## Run the main test suites, and print the time of each step; TIME=60 adds `make sim`
-	@vm-tests/tools.sh lab
-	@$(STEPS) 'compile & alltools, smoke-machines' 'check & nix COMPILED=1' unit \
+test: demotools ## Run the unit tests, short simulations and real failovers; TIME=60 adds `make sim`
+	@$(STEPS) 'compile & unittools, smoke-machines' 'unit UNIT_TESTS=quick' \
 		$(if $(TIME),'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)') \
 		$(if $(filter 0,$(QUICK)),'lab QUICK=0',smoke)
-test-ci: ## Run what CI runs after `make test`: lintian, the simulators, all quick scenarios and a slice of the matrix
+test-ci: ## Run what CI runs after `make test`: linters, Nix checks, long simulations, all quick scenarios and a slice of the matrix
 	@vm-tests/tools.sh lab lintian
-	@$(STEPS) 'compile, lintian COMPILED=1 & machines QUICK=$(QUICK)' \
+	@$(STEPS) 'compile, lintian COMPILED=1 & alltools' 'check & nix COMPILED=1 & machines QUICK=$(QUICK)' 'unit UNIT_TESTS=long' \
 		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
 test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE EARLIER=1 NAME=proof
 	@python3 -B vm-tests/driver/full_run.py \
 		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(if $(filter-out 0,$(EARLIER)),--earlier) $(NAME)
-smoke: labtools ## Run the scenarios of `make test`
-	vm-tests/run --labs 2 $(SMOKE)
-smoke-machines: labtools
-	vm-tests/run --prepare $(SMOKE)
+smoke: demotools ## Run the scenarios of `make test`
+	vm-tests/run --demo-tree --labs 2 $(SMOKE)
+smoke-machines: demotools
+	vm-tests/run --demo-tree --prepare $(SMOKE)
 compile:
 	cargo test --workspace --no-run
 	cargo build --profile $(or $(BUILD_PROFILE),dev) --workspace --bins --example 'lab-*'
@@ -50,11 +49,13 @@ machines: labtools
 	vm-tests/run --prepare $(if $(filter-out 0,$(QUICK)),--quick) $(NAME)
 	vm-tests/run --matrix --prepare $(SLICE)
 unit: export CARGO_TARGET_$(shell uname -m | tr a-z A-Z)_UNKNOWN_LINUX_GNU_RUNNER = $(CURDIR)/.ci/isolate
-unit: unittools  ## Run unit, golden-file and command-line tests
-	cargo nextest run --workspace
+unit: unittools  ## Run unit, golden-file and command-line tests; UNIT_TESTS=quick or long selects a part
+	cargo nextest run --workspace $(addprefix --profile=,$(UNIT_TESTS))
+ifneq ($(UNIT_TESTS),quick)
 	python3 -B vm-tests/driver/test_preparation.py
 	python3 -B vm-tests/driver/test_matrix.py
 	python3 -B vm-tests/driver/test_full_run.py
+endif
 nix: export BUILD_PROFILE ?= dev
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS=DIR also evaluates it with a nixpkgs checkout)
 	@tests/nixos/check $(if $(COMPILED),--no-compile)
@@ -72,7 +73,7 @@ mutants: unittools  ## Run mutation tests on the core (takes hours); SHARD=0/8 r
 	cargo mutants -p hotspare-core --test-package hotspare-core,hotspare-tests --timeout 300 --output target $(if $(SHARD),--shard $(SHARD))
 fuzz:    ## Fuzz the parsers: TIME=600 TARGET=wire; needs cargo-fuzz and a nightly compiler
 	cp tests/fuzz/manifest.toml tests/fuzz/Cargo.toml
-	for target in $(or $(TARGET),wire volume session register kdl control); do mkdir -p target/fuzz/$$target && \
+	for target in $(or $(TARGET),wire volume session register kdl control files); do mkdir -p target/fuzz/$$target && \
 	cargo +nightly fuzz run --fuzz-dir tests/fuzz -s none $$target target/fuzz/$$target tests/fuzz/corpus/$$target -- \
 	-max_total_time=$(or $(TIME),600) -rss_limit_mb=2048 -malloc_limit_mb=64 || exit 1; done
 lab: export BUILD_PROFILE ?= $(if $(filter-out bench-% vm-%,$(NAME)),dev,release)
@@ -125,7 +126,7 @@ tools:   ## Install the tools that the other targets need on Debian
 	@vm-tests/tools.sh
 alltools:
 	@vm-tests/tools.sh check unit nix lab
-checktools unittools labtools nixtools prooftools vmtools:
+checktools demotools unittools labtools nixtools prooftools vmtools:
 	@vm-tests/tools.sh $(@:tools=)
 install: ## Install: DESTDIR=... COMPONENTS="core monitor fence volumes databases scripts cockpit"
 	@[ -n "$(DESTDIR)" ] || [ $(abspath $(PREFIX)) = /usr ] || grep -qsF $(abspath $(PREFIX))/bin $(or $(CARGO_TARGET_DIR),target)/release/hotspare-generator || \

@@ -126,21 +126,18 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
         if tree.exists():
             return tree
         with log.nested(f"making a Debian {suite} tree for {what} (once)"):
-            tar, fresh = LAB / f"tree-{key}.tar", LAB / f"tree-{key}.new"
+            fresh = LAB / f"tree-{key}.new"
+            sh("rm", "-rf", "--one-file-system", str(fresh))
             site = os.environ.get("DEBIAN_MIRROR") or mirror()  # without one, mmdebstrap uses its default
             if newer and not site:
                 raise MachineError(f"cannot install from {newer}: apt knows no Debian mirror\nSet DEBIAN_MIRROR to the URL of one.")
             sources = [f"deb {site} {suite} main" for suite in (suite, newer)] if newer else site.split()
             done = subprocess.run(
-                ["mmdebstrap", "--variant=minbase", "--dpkgopt=force-unsafe-io", *apt_options(), f"--include={packages}", suite, str(tar), *sources],
+                ["unshare", "--mount", "mmdebstrap", "--variant=minbase", "--dpkgopt=force-unsafe-io", *apt_options(), f"--include={packages}", "--format=directory", suite, str(fresh), *sources],
                 capture_output=True, text=True, check=False,
             )
             if done.returncode != 0:
                 raise MachineError(f"mmdebstrap failed:\n{done.stderr[-2000:]}")
-            shutil.rmtree(fresh, ignore_errors=True)
-            fresh.mkdir()
-            sh("tar", "-xf", str(tar), "-C", str(fresh))
-            tar.unlink()
             (fresh / "etc/dpkg/dpkg.cfg.d/99mmdebstrap").unlink(missing_ok=True)  # from now on, dpkg syncs as usual
             (fresh / "etc/apt/apt.conf.d/99mmdebstrap").unlink(missing_ok=True)
             fresh.rename(tree)

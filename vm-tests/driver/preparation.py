@@ -27,7 +27,7 @@ class Requirements:
     nix: bool = False
 
 
-DEMO = Requirements("systemd,systemd-sysv,dbus,iproute2,nginx-light,curl", ("lab-client",))
+DEMO = Requirements("systemd,systemd-sysv,dbus,iproute2,nginx-light,curl,jq", ("lab-client",))
 
 
 def prepare_machines(log: Log, required: Requirements) -> Path:

@@ -42,21 +42,26 @@ def prepared_by(*arguments):
 
 class Demo(unittest.TestCase):
     def test_make_runs_nothing_else(self):
-        self.assertEqual(output("make", "-n", "demo").split(), "vm-tests/tools.sh demo BUILD_PROFILE=demo vm-tests/run --demo".split())
+        self.assertEqual(output("make", "-n", "demo").split(), "vm-tests/tools.sh demo vm-tests/run --demo".split())
 
     def test_host_packages(self):
         allowed = "gcc iproute2 libc6-dev mmdebstrap procps python3 systemd-container util-linux"
         self.assertCountEqual(output("vm-tests/tools.sh", "--list", "demo").split(), allowed.split())
 
     def test_one_small_tree(self):
-        tree = ("debian", "systemd,systemd-sysv,dbus,iproute2,nginx-light,curl", "containers")
+        tree = ("debian", "systemd,systemd-sysv,dbus,iproute2,nginx-light,curl,jq", "containers")
         self.assertEqual(prepared_by("--demo"), [("build", ("lab-client",)), tree, ("install",)])
 
-    def test_only_the_key_exchange_is_optimised(self):
-        profiles = tomllib.loads((cluster.REPO / "Cargo.toml").read_text())["profile"]
-        overrides = profiles["dev"]["package"] | profiles["demo"]["package"]
-        self.assertEqual(profiles["demo"]["opt-level"], 0)
-        self.assertEqual([name for name, settings in overrides.items() if settings.get("opt-level")], ["curve25519-dalek"])
+    def test_the_scenarios_of_make_test_need_nothing_else(self):
+        tools, scenarios = output("make", "-n", "smoke-machines").splitlines()
+        self.assertEqual(tools, "vm-tests/tools.sh demo")
+        with patch("sys.exit"):
+            self.assertEqual(prepared_by(*scenarios.split()[1:]), prepared_by("--demo", "--prepare"))
+
+    def test_make_test_uses_the_same_build(self):
+        for target in ("demo", "test"):
+            probe = f"--eval={target}: probe\nprobe: ; @echo $(BUILD_PROFILE) $(CARGO_INCREMENTAL)"
+            self.assertIn("echo dev 0\n", output("make", "-n", probe, target))
 
     def test_number_of_third_party_crates(self):
         lines = output("cargo", "tree", "-q", "-p", "hotspare", "-p", "hotspare-lab", "--edges=no-dev", "--prefix=none").splitlines()
@@ -68,6 +73,10 @@ class OtherTargets(unittest.TestCase):
     def test_help_lists_every_described_target(self):
         described = re.findall(r"^([a-z-]+): .*##", (cluster.REPO / "Makefile").read_text(), re.MULTILINE)
         self.assertCountEqual(re.findall(r"^  ([a-z-]+)", output("make", "help"), re.MULTILINE), described)
+
+    def test_every_unit_test_is_either_quick_or_long(self):
+        profiles = tomllib.loads((cluster.REPO / ".config/nextest.toml").read_text())["profile"]
+        self.assertEqual(profiles["quick"]["default-filter"], f"not ({profiles['long']['default-filter']})")
 
     def test_only_the_base_tree(self):
         for arguments in (["--bench"], ["--torture", "1"], ["power-cut"]):

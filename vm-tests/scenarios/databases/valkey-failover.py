@@ -1,7 +1,6 @@
 # `hotspare setup --database` replicates one running Valkey, and no confirmed write is lost in a switchover, a power
 # cut, a partition or a restart. The old primary rejoins by itself.
 # lab-packages: valkey-server openssh-server
-# lab-slow: yes
 from databases import situations
 from databases.replicated_valkey import Valkey
 
