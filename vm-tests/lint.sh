@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs ruff on all Python files except those in lint-exempt.txt, and mypy on those that are not tests.
+# Runs shellcheck on shell scripts, ruff on Python files, and mypy on those that are not tests. It skips the files in *-exempt.txt.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/python
@@ -18,3 +18,7 @@ mapfile -t files < <(sort -u <<<"$listed" | grep -vxFf vm-tests/lint-exempt.txt 
 mapfile -t sources < <(printf '%s\n' "${files[@]}" | grep -vE '^vm-tests/(scenarios|nixos|bench)/|/test_[^/]*$|^$')
 [ ${#files[@]} = 0 ] || "$tools/bin/ruff" check "${files[@]}"
 [ ${#sources[@]} = 0 ] || "$tools/bin/mypy" "${sources[@]}"
+
+listed=$(git ls-files -co --exclude-standard '*.sh' && git grep -nE --untracked '^#!.*[/ ](ba)?sh\b' | sed -n 's/:1:#!.*//p')
+mapfile -t scripts < <(sort -u <<<"$listed" | grep -vxFf vm-tests/shellcheck-exempt.txt -f <(git ls-files --deleted))
+shellcheck "${scripts[@]}"

@@ -42,6 +42,7 @@ select_set() {
     check)
         package git git
         if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi
+        package shellcheck shellcheck
         crate cargo-deny cargo-deny@0.19.0
         if lacks cargo fmt --version; then components+=(rustfmt); fi
         if lacks cargo clippy --version; then components+=(clippy); fi
