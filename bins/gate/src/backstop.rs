@@ -42,12 +42,13 @@ impl OpenGate {
 
         let table = Timetable::new(term.lease);
         if self.has_frozen && !now.any_past(term.sent.plus(table.begin_stop())) {
-            self.has_frozen = !slice_of(group).thaw();
+            self.has_frozen = !slice_of(group).freezer.thaw();
         }
 
         let is_suspended = term.is_suspended(now) && is_suspendable(group);
         if is_suspended
             && self.has_frozen
+            && slice_of(group).freezer.is_frozen()
             && remove_addresses(&files::read_or_empty(open_file(group)))
         {
             return Some(now.plus(POLL_INTERVAL).boot);
@@ -62,7 +63,9 @@ impl OpenGate {
             return Some(now.wake_before(self.grace.unwrap_or(deadline)));
         }
 
-        if is_suspended && !self.has_frozen && slice_of(group).freeze() {
+        // A gate of release 0.6.0 could not remove a lock from the slice that it has frozen.
+        let freezer = slice_of(group).freezer;
+        if is_suspended && !self.has_frozen && (freezer.is_frozen() || freezer.freeze()) {
             self.has_frozen = true;
             if !open_file(group).exists() {
                 slice_of(group).kill(); // the gate has just closed, and may have thawed the slice already

@@ -222,7 +222,7 @@ impl Guard {
                 Step::Wait(_) if self.addresses_removed => {
                     let mut text = "the lease was renewed in time; restoring the addresses";
                     if let Some(suspension) = self.suspension.take() {
-                        if !self.slice.thaw() {
+                        if !self.slice.freezer.thaw() {
                             return self.kill_group(group, "cannot thaw the group");
                         }
                         suspension.end();
@@ -268,7 +268,7 @@ impl Guard {
     fn hold_back(&mut self, group: &str, step: Step) -> Result<(), &'static str> {
         let are_gone = self.addresses.remove();
         let freezes = step == Step::Suspend || self.suspension.is_some();
-        if freezes && !(are_gone && self.slice.freeze()) {
+        if freezes && !(are_gone && self.slice.freezer.freeze()) {
             return Err("the lease expired and the group cannot be suspended");
         }
 

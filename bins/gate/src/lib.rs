@@ -148,7 +148,7 @@ fn guard(args: &Args) -> Result<Exit> {
     if slice.populated() {
         slice.kill();
     }
-    slice.thaw();
+    slice.freezer.thaw();
     let left = addresses.sweep()?;
     ensure!(
         left.is_empty(),

@@ -284,7 +284,7 @@ fn force_stop(
         }
         std::thread::sleep(remnants.pause());
     }
-    slice.thaw();
+    slice.freezer.thaw();
     Ok(killed)
 }
 

@@ -1,6 +1,7 @@
 //! Checks for, freezes and kills the processes of a group through its cgroups.
 
 use hotspare_daemon::cgroup;
+use hotspare_daemon::freezer::Freezer;
 use hotspare_os::files;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, openat};
@@ -97,6 +98,7 @@ struct ControlFiles {
 /// A group's slice, with its control files held open while it exists.
 pub struct Slice {
     path: PathBuf,
+    pub freezer: Freezer,
     files: Option<ControlFiles>,
     external: Vec<ExternalCgroups>,
 }
@@ -104,8 +106,10 @@ pub struct Slice {
 impl Slice {
     #[must_use]
     pub fn new(slice: &str) -> Slice {
+        let path = cgroup::slice_directory(slice);
         let mut slice = Slice {
-            path: cgroup::slice_directory(slice),
+            freezer: Freezer::new(&path),
+            path,
             files: None,
             external: Vec::new(),
         };
@@ -168,23 +172,13 @@ impl Slice {
             is_killed = kill(&mut self.files) || !self.path.exists();
         }
         if is_killed {
-            self.thaw();
+            self.freezer.thaw();
         }
 
         for cgroups in &self.external {
             is_killed &= cgroups.kill();
         }
         is_killed
-    }
-
-    /// Keeps the slice's processes from running user code, and returns whether that succeeded. A thread that waits for
-    /// I/O freezes when its system call returns, so the slice may never be reported as frozen.
-    pub fn freeze(&self) -> bool {
-        write_control(&self.path, "cgroup.freeze", b"1").is_ok()
-    }
-
-    pub fn thaw(&self) -> bool {
-        write_control(&self.path, "cgroup.freeze", b"0").is_ok()
     }
 
     /// Lists the threads in all of the group's cgroups, or returns `None` if one is unreadable. This allocates.

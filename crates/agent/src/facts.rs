@@ -77,7 +77,8 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
         suspension_obstacle: suspension::obstacle(
             &UnitFiles::system(),
             units.iter().chain(&members),
-        ),
+        )
+        .or_else(hotspare_daemon::freezer::obstacle),
         ..common
     })
 }

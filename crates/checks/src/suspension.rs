@@ -19,6 +19,7 @@ pub fn check(config: &Config, groups: &[&Group], report: &mut Report) {
             .or(has_external.then_some("one of its units runs outside its slice"))
             .map(str::to_owned)
             .or_else(|| suspension::obstacle(&unit_files, units))
+            .or_else(hotspare_daemon::freezer::obstacle)
             .map(|why| format!("{name} cannot be suspended, because {why}"));
 
         match (group.wants_suspension, obstacle) {

@@ -15,6 +15,7 @@ pub mod datagrams;
 pub mod disk;
 pub mod disk_socket;
 pub mod exit;
+pub mod freezer;
 pub mod identity;
 pub mod journal;
 pub mod machine;

@@ -44,6 +44,10 @@ pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files
             "RuntimeDirectory",
             format!("hotspare-gate/{group}.suspendable"),
         );
+    let lock = header("A bind mount keeps systemd from thawing the suspended group")
+        .section("Service")
+        .set("CapabilityBoundingSet", "CAP_SYS_ADMIN")
+        .set("SystemCallFilter", "mount umount2");
 
     (0..group.addresses.len().min(CLAIMERS_MAX))
         .map(|n| group.address(n))
@@ -51,6 +55,7 @@ pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files
         .chain([group.gate()])
         .map(|unit| (path(unit), watchdog.clone()))
         .chain([(path(group.up()), marker)])
+        .chain([(format!("{}.d/50-freezer.conf", group.gate()), lock)])
         .collect()
 }
 

@@ -18,6 +18,7 @@ pub struct Findings<'a> {
     group: &'a Group,
     warnings: Vec<String>,
     accepted: Accepted,
+    suspension_obstacle: Option<String>,
 }
 
 impl<'a> Findings<'a> {
@@ -34,6 +35,7 @@ impl<'a> Findings<'a> {
             group,
             warnings: Vec::new(),
             accepted: Accepted::default(),
+            suspension_obstacle: None,
         };
         findings.accepted.named_after_host = migration.and_then(|it| it.named_after_host.clone());
 
@@ -99,6 +101,10 @@ impl<'a> Findings<'a> {
                 .iter()
                 .map(|(text, nodes)| format!("{}: {text}", nodes.join(", "))),
         );
+        findings.suspension_obstacle = group.candidates.iter().find_map(|node| {
+            let why = all.get(node)?.suspension_obstacle.as_ref()?;
+            Some(format!("on {node}, {why}"))
+        });
         findings
     }
 
@@ -108,6 +114,10 @@ impl<'a> Findings<'a> {
             .iter()
             .map(|it| format!("warning: {}.\n", strip_controls(it)))
             .collect();
+        if let Some(why) = &self.suspension_obstacle {
+            let why = strip_controls(why);
+            text += &format!("A loss of quorum kills the group instead of suspending it: {why}.\n");
+        }
         if self.group.enforces_footprint && self.accepted != Accepted::default() {
             text += "In a new group, the data and files named above count as accepted, so \
                      status will not report them.\n";
@@ -249,6 +259,7 @@ mod tests {
         let draft = include_str!("../../../../kdl-examples/volume.kdl");
         let config = hotspare_node::edit::parse(draft).unwrap();
         test(Findings {
+            suspension_obstacle: None,
             draft,
             group: &config.groups[0],
             warnings: Vec::new(),
