@@ -340,7 +340,7 @@ impl Guard {
             }
             let now = clock::now();
             if must_reboot(now, &lost, began, gone)
-                && (!is_killed || !gone || remnants.need_reset(&self.slice, now))
+                && (!is_killed || !gone || remnants.need_reset(group, &self.slice, now))
             {
                 log(
                     group,
@@ -352,7 +352,7 @@ impl Guard {
                 reboot();
             }
             notify::ping_watchdog();
-            std::thread::sleep(remnants.pause());
+            remnants.pause(&self.slice);
         }
     }
 

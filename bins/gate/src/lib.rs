@@ -21,9 +21,12 @@ mod restart;
 mod retry;
 mod seal;
 mod slice;
+mod storage;
 mod strays;
+mod survey;
 mod suspension;
 mod systemd;
+mod thread;
 mod timers;
 mod warmup;
 
@@ -157,6 +160,7 @@ fn guard(args: &Args) -> Result<Exit> {
         left.join(", ")
     );
 
+    std::sync::LazyLock::force(&survey::ENABLED_MOUNTS);
     lock_memory();
     prove::announce_claim(group)?;
     let Some((term, client)) = acquire_lease(group, &signals)? else {

@@ -269,7 +269,7 @@ fn force_stop(
             .unwrap_or(kill_deadline);
         let is_due =
             now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline));
-        if is_due && (!is_halted || !left.is_empty() || remnants.need_reset(slice, now)) {
+        if is_due && (!is_halted || !left.is_empty() || remnants.need_reset(group, slice, now)) {
             let message = format!(
                 "{group}: the lease expired and the group cannot be stopped; rebooting now"
             );
@@ -282,7 +282,7 @@ fn force_stop(
             );
             reboot();
         }
-        std::thread::sleep(remnants.pause());
+        remnants.pause(slice);
     }
     slice.freezer.thaw();
     Ok(killed)

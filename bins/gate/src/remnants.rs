@@ -4,33 +4,38 @@
 //! gone, and replicas reject the writes of an earlier epoch. What remains is storage that other nodes use as well.
 
 use crate::slice::Slice;
+use crate::storage::Storage;
+use crate::survey::{Access, Survey};
+use crate::systemd::unit_name;
+use crate::thread::Thread;
 use hotspare_core::Timestamp;
 use hotspare_ipc::gate_files::GENERATED;
-use hotspare_os::files;
-use hotspare_os::mounts::{self, MountEntry};
-use nix::sys::stat::{major, minor};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-/// Killed processes that outlast this are stuck. They block the stop commands and the stop proof until a reset.
+/// Killed processes that outlast this are stuck. They block the stop proof until a reset.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(300);
-/// Prefixes of the types of network and cluster file systems.
-const SHARED_FILE_SYSTEMS: [&str; 12] = [
-    "9p", "afs", "beegfs", "ceph", "cifs", "fuse", "gfs2", "lustre", "nfs", "ocfs2", "smb",
-    "virtiofs",
-];
-/// File systems with those prefixes that are local.
-const LOCAL_FILE_SYSTEMS: [&str; 4] = ["fuse.lxcfs", "fuseblk", "fusectl", "nfsd"];
-/// Parts of the sysfs paths of volumes and of disk images.
-const OWN_DISKS: [&str; 3] = ["/nbd", "/ublk", "/loop"];
+/// How long a blocked process may delay the stop commands that take down a tunnel or an NFS server.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns whether a halted thread may still write to storage that another node uses.
+///
+/// Closing a file flushes it to a network file system. A disk only gets the requests that a thread waits for, which can
+/// come from syncing a read-only descriptor.
+fn may_write(access: Access, is_blocked: bool) -> bool {
+    match access.storage {
+        Storage::Private => false,
+        Storage::Disk => is_blocked,
+        Storage::Shared => is_blocked || access.is_writable,
+    }
+}
 
 /// The processes that have not exited since a kill.
 pub struct Remnants {
     killed_at: Timestamp,
     can_act: bool,
+    survey: Option<Survey>,
 }
 
 impl Remnants {
@@ -38,158 +43,60 @@ impl Remnants {
         Self {
             killed_at,
             can_act: true,
+            survey: None,
         }
     }
 
     /// Returns whether they justify a reset. A killed process opens nothing, so one that is harmless stays so.
-    pub fn need_reset(&mut self, slice: &Slice, now: Timestamp) -> bool {
-        self.can_act = self.can_act && can_act(slice);
-        self.can_act || now.any_past(self.killed_at.plus(EXIT_TIMEOUT))
+    pub fn need_reset(&mut self, group: &str, slice: &Slice, now: Timestamp) -> bool {
+        self.can_act = self.can_act && can_act(slice, &mut self.survey);
+        let waited = now.longest_since(self.killed_at);
+        if self.can_act || waited >= EXIT_TIMEOUT {
+            return true;
+        }
+        waited >= CLEANUP_TIMEOUT
+            && has_cleanup(group)
+            && threads(slice).is_none_or(|threads| threads.iter().any(Thread::is_blocked))
     }
 
-    /// Returns how long to wait before the next check.
-    pub fn pause(&self) -> Duration {
-        Duration::from_millis(if self.can_act { 1 } else { 10 })
+    /// Waits until the next check is due. It first surveys the mounts, because the group's own are about to be detached.
+    pub fn pause(&mut self, slice: &Slice) {
+        self.survey
+            .get_or_insert_with(|| Survey::new(&threads(slice).unwrap_or_default()));
+        std::thread::sleep(Duration::from_millis(if self.can_act { 1 } else { 10 }));
     }
+}
+
+/// Returns whether a unit of the group stays in effect until its stop command has run.
+fn has_cleanup(group: &str) -> bool {
+    let unit = unit_name(group, "cluster-up", "service");
+    Path::new(&format!("{GENERATED}/{unit}.d/50-cleanup.conf")).exists()
+}
+
+/// Returns one thread for each state in each process, because the threads of a process share its files.
+fn threads(slice: &Slice) -> Option<Vec<Thread>> {
+    let mut threads = Vec::from_iter(slice.threads()?.into_iter().filter_map(Thread::read));
+    let mut seen = BTreeSet::new();
+    threads.retain(|thread| {
+        let process = thread.field("Tgid").to_owned();
+        seen.insert((process, thread.is_blocked(), thread.has_files()))
+    });
+    Some(threads)
 }
 
 /// Returns whether a halted thread of the group may still write to shared storage, or cannot be inspected.
-pub fn can_act(slice: &Slice) -> bool {
-    let private = boot_devices();
-    let mut seen = BTreeSet::new();
-    slice.threads().is_none_or(|threads| {
-        threads.into_iter().filter_map(Thread::read).any(|thread| {
-            // The threads of a process share its files.
-            let key = (
-                thread.field("Tgid").to_owned(),
-                thread.is_blocked(),
-                thread.has_files(),
-            );
-            seen.insert(key) && thread.uses_shared_storage(&private)
-        })
+pub fn can_act(slice: &Slice, survey: &mut Option<Survey>) -> bool {
+    let Some(mut threads) = threads(slice) else {
+        return true;
+    };
+    let survey = survey.get_or_insert_with(|| Survey::new(&threads));
+    if !survey.has_shared_mount() {
+        threads.retain(Thread::is_blocked);
+    }
+    threads.iter().any(|thread| {
+        let mut accesses = survey.accesses(thread).into_iter();
+        accesses.any(|access| may_write(access, thread.is_blocked()))
     })
-}
-
-pub struct Thread {
-    pub id: i32,
-    status: String,
-}
-
-impl Thread {
-    /// Returns `None` if the thread has exited.
-    pub fn read(id: i32) -> Option<Thread> {
-        let status = std::fs::read(format!("/proc/{id}/status")).ok()?;
-        Some(Thread {
-            id,
-            status: String::from_utf8_lossy(&status).into(),
-        })
-    }
-
-    /// Returns a field of proc_pid_status(5).
-    pub fn field(&self, name: &str) -> &str {
-        field(&self.status, name)
-    }
-
-    pub fn is_blocked(&self) -> bool {
-        self.field("State").starts_with('D')
-    }
-
-    fn has_files(&self) -> bool {
-        self.field("FDSize") != "0"
-    }
-
-    /// Closing a file flushes it to a network file system. A disk only gets the requests that a thread waits for.
-    fn uses_shared_storage(&self, private: &[u64]) -> bool {
-        let table = mounts::of_process(self.id).unwrap_or_default();
-        // Nothing shows what a thread waits for, and it can write through a path or sync a read-only descriptor.
-        let is_on_shared_disk =
-            |it: &MountEntry| it.writable && is_shared_device(it.device, private);
-        if self.is_blocked() && table.iter().any(is_on_shared_disk) {
-            return true;
-        }
-
-        let shared = table.iter().filter(|it| is_shared_mount(it));
-        let shared: Vec<String> = shared.map(|it| it.id.to_string()).collect();
-        if !self.has_files() {
-            return self.is_blocked() && !shared.is_empty(); // it may be waiting for that flush
-        }
-        if shared.is_empty() && !self.is_blocked() {
-            return false;
-        }
-
-        let process = PathBuf::from(format!("/proc/{}", self.id));
-        let descriptors = match std::fs::read_dir(process.join("fdinfo")) {
-            Ok(descriptors) => descriptors,
-            Err(error) => return error.kind() == ErrorKind::PermissionDenied && process.exists(),
-        };
-        descriptors.flatten().any(|descriptor| {
-            let info = files::read_or_empty(descriptor.path());
-            let link = process.join("fd").join(descriptor.file_name());
-            let is_writable = field(&info, "flags").ends_with(['1', '2']);
-            (is_writable || self.is_blocked())
-                && (shared.iter().any(|id| id == field(&info, "mnt_id"))
-                    || (self.is_blocked() && leads_to_shared_device(&link, private)))
-        })
-    }
-}
-
-fn field<'a>(text: &'a str, name: &str) -> &'a str {
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    value.unwrap_or_default().trim()
-}
-
-fn is_shared_mount(mount: &MountEntry) -> bool {
-    mount.writable
-        && SHARED_FILE_SYSTEMS
-            .iter()
-            .any(|kind| mount.kind.starts_with(kind))
-        && !LOCAL_FILE_SYSTEMS.contains(&mount.kind.as_str())
-}
-
-/// Only files in /dev are examined, because stat(2) can block elsewhere.
-fn leads_to_shared_device(link: &Path, private: &[u64]) -> bool {
-    link.read_link().is_ok_and(|path| path.starts_with("/dev"))
-        && link.metadata().is_ok_and(|it| {
-            it.file_type().is_block_device() && is_shared_device(it.rdev(), private)
-        })
-}
-
-/// Lists the devices that are mounted at boot. A standby mounts them too, so each node has its own.
-fn boot_devices() -> Vec<u64> {
-    let is_in_fstab = |mount: &MountEntry| {
-        let unit = hotspare_config::unit_of_path(&mount.target.to_string_lossy(), "mount");
-        ["requires", "wants"]
-            .iter()
-            .any(|kind| Path::new(&format!("{GENERATED}/local-fs.target.{kind}/{unit}")).exists())
-    };
-    let table = mounts::read().unwrap_or_default().into_iter();
-    table
-        .filter(|it| it.target == Path::new("/") || is_in_fstab(it))
-        .map(|it| it.device)
-        .collect()
-}
-
-/// Nothing shows whether a hypervisor or a SAN shares a disk, so every disk counts that is not known to be private.
-fn is_shared_device(device: u64, private: &[u64]) -> bool {
-    major(device) != 0
-        && !private.contains(&device)
-        && is_shared_disk(format!("/sys/dev/block/{}:{}", major(device), minor(device)).into())
-}
-
-/// Returns whether the disk with this sysfs directory rests on anything but volumes. One that is gone takes no writes.
-fn is_shared_disk(directory: PathBuf) -> bool {
-    let Ok(path) = directory.canonicalize() else {
-        return false;
-    };
-    let mut lower = files::list(path.join("slaves")).peekable();
-    match lower.peek() {
-        Some(_) => lower.any(is_shared_disk),
-        None => !OWN_DISKS
-            .iter()
-            .any(|part| path.to_string_lossy().contains(part)),
-    }
 }
 
 #[cfg(test)]
@@ -197,35 +104,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_writable_network_file_systems_are_shared() {
-        for (kind, writable, expected) in [
-            ("nfs4", true, true),
-            ("fuse.glusterfs", true, true),
-            ("nfs4", false, false),
-            ("nfsd", true, false),
-            ("ext4", true, false),
+    fn only_storage_in_use_by_others_can_get_a_late_write() {
+        // The thread is idle and reads, is idle and writes, is blocked and reads, is blocked and writes.
+        let states = [(false, false), (false, true), (true, false), (true, true)];
+        for (storage, expected) in [
+            (Storage::Private, [false, false, false, false]),
+            (Storage::Disk, [false, false, true, true]),
+            (Storage::Shared, [false, true, true, true]),
         ] {
-            let mount = MountEntry {
-                kind: kind.into(),
-                writable,
-                ..Default::default()
-            };
-            assert_eq!(is_shared_mount(&mount), expected, "{kind}");
-        }
-    }
-
-    #[test]
-    fn a_mapping_is_shared_if_a_disk_below_it_is() {
-        for (disk, expected) in [
-            ("host3/session1/block/sdb", true),
-            ("virtual/block/nbd0", false),
-        ] {
-            let sys = tempfile::tempdir().unwrap();
-            let [disk, slaves] = [disk, "dm-0/slaves"].map(|name| sys.path().join(name));
-            std::fs::create_dir_all(&disk).unwrap();
-            std::fs::create_dir_all(&slaves).unwrap();
-            std::os::unix::fs::symlink(disk, slaves.join("disk")).unwrap();
-            assert_eq!(is_shared_disk(sys.path().join("dm-0")), expected);
+            let verdicts = states.map(|(is_blocked, is_writable)| {
+                may_write(
+                    Access {
+                        storage,
+                        is_writable,
+                    },
+                    is_blocked,
+                )
+            });
+            assert_eq!(verdicts, expected, "{storage:?}");
         }
     }
 }

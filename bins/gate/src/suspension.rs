@@ -1,7 +1,8 @@
 //! Watches over a frozen group, and decides when it must be killed after all.
 
-use crate::remnants::{self, Thread};
+use crate::remnants;
 use crate::slice::Slice;
+use crate::thread::Thread;
 use hotspare_core::Timestamp;
 use hotspare_core::lease::SUSPENSION_MAX;
 use hotspare_daemon::say_error;
@@ -36,7 +37,7 @@ impl Suspension {
     pub fn begin(slice: &Slice, now: Timestamp) -> Self {
         Self {
             began: now,
-            uses_shared_storage: remnants::can_act(slice),
+            uses_shared_storage: remnants::can_act(slice, &mut None),
             detached_polls: 0,
             blocked_polls: 0,
             postponed: BTreeSet::new(),
