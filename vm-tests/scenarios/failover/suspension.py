@@ -36,7 +36,7 @@ with subtest("a reload is repeated afterwards, and a restart that has begun goes
     gate = primary.get_unit_property("cluster-lease", "InvocationID")
     settings = r"[Service]\nExecReload=touch /run/reloaded\nExecStop=sleep 3\nTimeoutStopSec=90\n"
     for node in (alpha, beta):
-        node.succeed(f"printf '{settings}' | systemctl edit --runtime --stdin nginx")
+        node.succeed(f"cd /run/systemd/system; mkdir nginx.service.d; printf '{settings}' > nginx.service.d/override.conf; systemctl daemon-reload")
     with blackout(witness, primary, standby):
         await_suspension()
         primary.execute("systemctl reload nginx")

@@ -12,6 +12,7 @@ start_all()
 db.begin()
 protected(alpha, beta)
 alpha.succeed("touch /run/same-boot")
+alpha.succeed("mke2fs -q -t ext4 /dev/vdc; mount -m /dev/vdc /mnt/unused")  # an unrelated disk must not cause a kill
 
 
 def await_blocked_flush():
