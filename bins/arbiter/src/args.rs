@@ -35,4 +35,10 @@ pub struct Args {
     /// Run the voter of this quorum disk instead of the node's own
     #[arg(long, value_name = "NAME", group = "mode")]
     pub quorum_disk: Option<String>,
+    /// During a shutdown, wait until no primary needs the running arbiter
+    #[arg(long, group = "mode", hide = true)]
+    pub await_dismissal: bool,
+    /// Without systemd, any SIGTERM may mean a shutdown.
+    #[arg(skip)]
+    pub is_standalone: bool,
 }

@@ -1,6 +1,7 @@
 //! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
 mod announce;
+mod departure;
 mod frames;
 mod probation;
 mod relay;
@@ -60,6 +61,7 @@ pub struct ClusterVoter {
     was_joining: bool,
     /// Datagrams for the voters of quorum disks, each with its socket.
     to_disks: Vec<(PathBuf, DiskDatagram)>,
+    departure: Option<departure::Departure>,
 }
 
 /// A datagram and all addresses of its recipient.
@@ -129,6 +131,7 @@ impl ClusterVoter {
             next_announcement: 0,
             was_joining: false,
             to_disks: Vec::new(),
+            departure: None,
             next_query: 0,
             directories: [directory, memory],
         })
@@ -271,6 +274,7 @@ impl ClusterVoter {
             }));
         }
 
+        self.request_dismissal(now, &mut outbox);
         out.extend(self.encrypt(now, outbox));
         if self.is_announcement_due(now) {
             out.extend(self.announce(now));
@@ -294,6 +298,7 @@ impl ClusterVoter {
             .values()
             .filter_map(|group_voter| group_voter.wake_at(now))
             .chain(checks)
+            .chain(self.departure.as_ref().map(|it| it.next_request))
             .min()
     }
 
@@ -369,6 +374,7 @@ impl ClusterVoter {
             config: Some(format!("{:016x}", self.config.digest)),
             duplicates: self.duplicates(now),
             recorded_cluster: None,
+            needed_by: self.needed_by(now),
             voter_problems: self
                 .problems
                 .current(now, |node| self.config.node_name(node)),

@@ -14,11 +14,13 @@ mod group;
 mod quorum_disk;
 mod reports;
 mod resources;
+mod shutdown;
 mod volatile;
 pub mod witness;
 
 use args::Args;
 use cluster::ClusterVoter;
+use hotspare_core::message::Leave;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskSocket};
@@ -31,10 +33,13 @@ use hotspare_voter_store::quorum_disk::format::{format_disk, test_disk};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The longest sleep of the event loop in nanoseconds, so that the watchdog is notified in time.
 const SLEEP_MAX: u64 = 1_000_000_000;
+/// How long a primary may delay the exit at the end of a shutdown.
+const EXIT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the arbiter.
 #[must_use]
@@ -44,6 +49,7 @@ pub fn main() -> ExitCode {
             (Some(device), ..) => format_disk(device, args.cluster.as_deref().unwrap_or_default()),
             (_, Some(device), _) => test_disk(device),
             (.., Some(name)) => quorum_disk::vote(name, &args),
+            _ if args.await_dismissal => shutdown::await_dismissal(),
             (None, None, None) => vote(&args),
         },
     )
@@ -65,7 +71,7 @@ fn block_on(event_loop: impl Future<Output = Result<Exit>>) -> Result<Exit> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(effects::WRITERS)
-        .thread_keep_alive(std::time::Duration::MAX)
+        .thread_keep_alive(Duration::MAX)
         .build()
         .context(Exit::OsErr, "cannot start the async runtime")?
         .block_on(event_loop)
@@ -179,6 +185,9 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
     let mut control = listen_for_status();
     let mut terminate = listen_for(SignalKind::terminate())?;
     let mut reload = listen_for(SignalKind::hangup())?;
+    let mut shutdown = listen_for(SignalKind::user_defined1())?;
+    let mut is_shutting_down = args.is_standalone;
+    let mut exit_by = None;
 
     let names: Vec<_> = clusters
         .iter()
@@ -211,10 +220,27 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
         let mut from_disk = None;
         // Neither a status nor the next instance may see a register that is not durable.
         let is_durable = !clusters.iter().any(ClusterVoter::is_writing);
+        if is_durable && exit_by.is_some_and(|deadline| may_exit(&clusters, deadline)) {
+            return Ok(Exit::Done);
+        }
+
         let mut has_written = false;
         let arrived = tokio::select! {
             biased;
-            _ = terminate.recv(), if is_durable => return Ok(Exit::Done),
+            _ = shutdown.recv() => {
+                tracing::info!("shutting down as soon as no primary needs this vote");
+                is_shutting_down = true;
+                clusters.iter_mut().for_each(|cluster| cluster.leave(Leave::Soon));
+                None
+            }
+            _ = terminate.recv(), if is_durable && exit_by.is_none() => {
+                if !is_shutting_down {
+                    return Ok(Exit::Done);
+                }
+                exit_by = Some(clock::now().plus(EXIT_DELAY_MAX));
+                clusters.iter_mut().for_each(|cluster| cluster.leave(Leave::Now));
+                None
+            }
             _ = reload.recv(), if is_durable => return on_reload(args),
             received = any_datagram(&sockets, &mut buffer) => Some(received?),
             received = disk_socket::receive(relay.as_ref()) => {
@@ -267,6 +293,23 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
             notify::ping_watchdog();
         }
     }
+}
+
+/// Returns whether every primary has dismissed this voter, or has missed the deadline.
+fn may_exit(clusters: &[ClusterVoter], deadline: hotspare_core::Timestamp) -> bool {
+    let now = clock::now();
+    let groups = Vec::from_iter(clusters.iter().filter_map(|it| it.needed_by(now)).flatten());
+    if groups.is_empty() {
+        return true;
+    }
+    let is_late = now.any_past(deadline);
+    if is_late {
+        tracing::warn!(
+            "exiting although this vote is needed by {}",
+            groups.join(", ")
+        );
+    }
+    is_late
 }
 
 /// Handles SIGHUP. If re-executing would not load the configuration, the arbiter exits and systemd restarts it.

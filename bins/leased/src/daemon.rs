@@ -156,6 +156,13 @@ impl Daemon {
         if let Some(claimed) = run.claimed() {
             actions.extend(run.handle(&self.config, &self.me, clock::now(), claimed));
         }
+        while let Some((voter, leave)) = run.lease.next_dismissal() {
+            let body = FrameBody::Leave(leave);
+            out.voter_reports
+                .entry(voter)
+                .or_default()
+                .push(Frame { group, body });
+        }
         if run.has_changed() {
             self.sweeps.note_change(clock::now());
         }

@@ -115,9 +115,7 @@ impl State {
         let is_installed = |text: &str| active::file_text().is_some_and(|file| file == text);
         let recovery = self.pending.take().unwrap_or_default();
         let result = recovery.run(is_installed, |request| handler(request.clone()).map(drop));
-        if result.is_err()
-            && cmd!("systemctl", "is-system-running").capture()?.stdout == b"stopping\n"
-        {
+        if result.is_err() && hotspare_os::systemctl::is_shutting_down()? {
             return result; // The next boot repeats it.
         }
         result.and(self.save())

@@ -17,6 +17,7 @@
 mod address_pair;
 mod bid;
 mod copies;
+mod departure;
 mod event;
 mod fencing;
 mod flush;
@@ -382,6 +383,7 @@ impl Lease {
             Input::GiveUp => self.on_give_up(),
             Input::Request(request) => self.on_request(request),
             Input::Pause(paused) => self.on_pause(paused),
+            Input::VoterLeaving { voter, leave } => self.on_voter_leaving(voter, leave),
             Input::Pin => self.on_pin_requested(),
             Input::PinStored(is_durable) => self.on_pin_stored(is_durable),
             Input::Takeover { request, from } => self.on_takeover(request, from),

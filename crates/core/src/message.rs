@@ -133,6 +133,15 @@ pub enum VoterMessage {
     },
 }
 
+/// The stage of a voter's shutdown (S1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Leave {
+    /// It can wait for a service to stop, and will ask again before it exits.
+    Soon,
+    /// It is about to exit.
+    Now,
+}
+
 /// A message between candidates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {

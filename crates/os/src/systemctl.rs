@@ -67,6 +67,10 @@ pub fn daemon_reload() -> Result {
     call(command("daemon-reload", &[""; 0]), |_| false).map(drop)
 }
 
+pub fn is_shutting_down() -> Result<bool> {
+    Ok(command("is-system-running", &[""; 0]).capture()?.stdout == b"stopping\n")
+}
+
 pub fn is_enabled(unit: &str) -> bool {
     run("is-enabled", unit).is_ok()
 }

@@ -76,11 +76,14 @@ pub fn quorum_warning(snapshot: &Snapshot) -> Option<String> {
             true => "there is no spare voter".into(),
             false => format!("unreachable voters: {}", missing.join(", ")),
         };
+        let can_be_pinned = config.voters.len() >= 3 && config.voters.contains(&other.name);
+        let effect = if can_be_pinned {
+            "nothing can fail over"
+        } else {
+            "its services stop"
+        };
         (usable.contains(&me) && usable.len() == majority).then(|| {
-            format!(
-                "warning: the cluster loses quorum and its services stop while {me} \
-                 is down ({cause})"
-            )
+            format!("warning: the cluster loses quorum and {effect} while {me} is down ({cause})")
         })
     })
 }

@@ -10,7 +10,8 @@ use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{
-    FromVoter, Pause, PeerMessage, Pin, Refusal, SendTime, SwitchoverReply, ToVoter, VoterMessage,
+    FromVoter, Leave, Pause, PeerMessage, Pin, Refusal, SendTime, SwitchoverReply, ToVoter,
+    VoterMessage,
 };
 use hotspare_core::resources::ResourceId;
 use hotspare_core::takeover::{Evidence, VoteEvidence};
@@ -33,6 +34,8 @@ pub enum FrameBody {
     Peer(PeerMessage),
     PeerVoter(VoterMessage),
     Start(StartMessage),
+    /// A voter's request to shut down, which the holder sends back to grant it. See [`crate::Endpoint::reads_leave`].
+    Leave(Leave),
     Resources(ResourceMessage),
     Report(Box<GroupReport>),
     Reachability(reachability::Message),
@@ -183,6 +186,7 @@ numbered!(refusal_byte, refusal_of, Refusal, "refusal", {
 });
 // Also stored in registers.
 numbered!(stage_byte, stage_of, JoinStage, "stage", { Fresh = 0, Ready = 1, Joined = 2, Returning = 3 });
+numbered!(leave_byte, leave_of, Leave, "stage", { Soon = 0, Now = 1 });
 numbered!(answer_byte, answer_of, SwitchoverReply, "answer", { Granted = 0, Busy = 1, NotHolder = 2, NotReady = 3 });
 
 /// Decodes the plaintext of a datagram in either encoding. Its length bounds the number of frames.
@@ -205,6 +209,7 @@ pub(crate) fn write_body(w: &mut Writer, appendix: &mut Writer, body: &FrameBody
         FrameBody::Peer(it) => (kind::TAGGED, peer(w, it)),
         FrameBody::PeerVoter(it) => (kind::TAGGED, peer_voter(w, it)),
         FrameBody::Start(it) => (kind::TAGGED, start::write(w, it)),
+        FrameBody::Leave(it) => (kind::TAGGED, w.0.extend([80, leave_byte(*it)])),
         FrameBody::Voters(digest) => (kind::VOTERS, w.u64(*digest)),
         FrameBody::Report(it) => (kind::REPORT, report::write(w, appendix, it)),
         FrameBody::Connections(it) => (kind::CONNECTIONS, connections::write(w, it)),
@@ -242,6 +247,7 @@ pub(crate) fn read_body(kind: u8, r: &mut Reader, appendix: &[u8]) -> Result<Fra
             49 => FrameBody::PeerVoter(read_recalled(r)?),
             64 => FrameBody::Start(StartMessage::Query),
             65 => FrameBody::Start(start::read_progress(r)?),
+            80 => FrameBody::Leave(leave_of(r.u8()?)?),
             tag => return unknown(tag),
         },
         kind::VOTERS => FrameBody::Voters(r.u64()?),

@@ -202,6 +202,7 @@ struct Peer {
     standing: Standing,
     /// The version that sent the latest admitted packet.
     release: Option<Release>,
+    reads_leave: bool,
     /// The ID of the boot that sent it.
     boot: Option<u64>,
 }

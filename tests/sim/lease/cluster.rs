@@ -427,6 +427,7 @@ impl World {
                 | FrameBody::Report(_)
                 | FrameBody::Candidate(_)
                 | FrameBody::Reachability(_)
+                | FrameBody::Leave(_)
                 | FrameBody::Footprint(_)
                 | FrameBody::Resources(_)
                 | FrameBody::Connections(_) => {} // informational only

@@ -55,7 +55,7 @@ with subtest("a switchover names the unit that is slow to stop, and survives a r
 
 with subtest("maintenance and a reboot warn when quorum depends on this node"):
     witness.crash()
-    warning = "loses quorum and its services stop while beta is down (unreachable voters: witness)"
+    warning = "loses quorum and nothing can fail over while beta is down (unreachable voters: witness)"
     t.assertIn(warning, beta.wait_until_fails("hotspare out --check"))
     alpha.wait_until_succeeds("hotspare what-if lost beta | grep '1 of 3'")
     t.assertIn(warning, beta.succeed("hotspare out 2>&1"))

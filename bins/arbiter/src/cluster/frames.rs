@@ -58,6 +58,7 @@ impl ClusterVoter {
                     self.resources.add_member(from, frame.group, covers, member)
                 }
                 FrameBody::Resources(_) => {}
+                FrameBody::Leave(leave) => self.on_dismissal(frame.group, from, leave),
                 FrameBody::Reachability(message) => {
                     if let Some(monitor) = self.monitors.get_mut(&frame.group) {
                         monitor.receive(Duration::from_nanos(now.boot), from, message);

@@ -9,7 +9,8 @@ use hotspare_daemon::{clusters, identity, say_error};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, paths};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::stat::{Mode, umask};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getpid, getppid};
@@ -22,7 +23,7 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 
-/// Runs until it is killed. It returns in the child, with the arbiter's result.
+/// Runs until it is terminated. It returns in the child, with the arbiter's result.
 pub fn supervise() -> Result<Exit> {
     // A predecessor that is exiting, or a request that tests the lock, holds it only for a moment.
     let _lock = poll(Duration::from_secs(2), || Lock::Supervisor.try_acquire())?.context(
@@ -32,6 +33,12 @@ pub fn supervise() -> Result<Exit> {
     wait_for_disk();
     prepare_directories()?;
     prepare_process();
+
+    let termination = SigSet::from(Signal::SIGTERM);
+    let signals = termination
+        .thread_block()
+        .and_then(|()| SignalFd::with_flags(&termination, SfdFlags::SFD_NONBLOCK))
+        .context(Exit::OsErr, "cannot handle signals")?;
 
     let supervisor = getpid();
     let mut files: BTreeMap<PathBuf, ConfigFile> = BTreeMap::new();
@@ -44,7 +51,7 @@ pub fn supervise() -> Result<Exit> {
         );
     }
 
-    loop {
+    while !matches!(signals.read_signal(), Ok(Some(_))) {
         for path in clusters::files() {
             files.entry(path).or_default();
         }
@@ -53,7 +60,7 @@ pub fn supervise() -> Result<Exit> {
             has_changed |= file.poll(path);
         }
         if has_changed {
-            child.take().into_iter().for_each(stop);
+            stop(child.take(), Signal::SIGKILL);
             next_start = Instant::now();
         }
         if child
@@ -76,13 +83,18 @@ pub fn supervise() -> Result<Exit> {
             #[allow(unsafe_code)]
             let forked = unsafe { fork() };
             match forked {
-                Ok(ForkResult::Child) => return vote(&configs, supervisor),
+                Ok(ForkResult::Child) => {
+                    let _ = termination.thread_unblock();
+                    return vote(&configs, supervisor);
+                }
                 Ok(ForkResult::Parent { child: pid }) => child = Some(pid),
                 Err(error) => say_error!("cannot start the arbiter: {error}"),
             }
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+    stop(child, Signal::SIGTERM);
+    Ok(Exit::Done)
 }
 
 /// Waits while a directory is a symbolic link to a disk that is not mounted yet.
@@ -138,10 +150,12 @@ fn prepare_process() {
     }
 }
 
-/// Kills the arbiter. It stores everything before it replies, so this loses nothing.
-fn stop(child: Pid) {
-    let _ = kill(child, Signal::SIGKILL);
-    let _ = waitpid(child, None);
+/// Stops the arbiter. It stores everything before it replies, so even SIGKILL loses nothing.
+fn stop(child: Option<Pid>, signal: Signal) {
+    if let Some(child) = child {
+        let _ = kill(child, signal);
+        let _ = waitpid(child, None);
+    }
 }
 
 fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit> {
@@ -175,6 +189,7 @@ fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit> 
     crate::vote(&Args {
         config: configs.keys().map(|file| admitted::active(file)).collect(),
         state: Some(WITNESS_STATE.into()),
+        is_standalone: true,
         ..Args::default()
     })
 }

@@ -112,9 +112,16 @@ impl Daemon {
                     .entry(from)
                     .or_default()
                     .extend(run.coverage.on_message(from, message)),
+                FrameBody::Leave(leave) if from_voter => {
+                    self.input(group, Input::VoterLeaving { voter: from, leave }, out)
+                }
                 _ if from_voter => {}
 
-                FrameBody::Peer(message) => self.input(group, Input::Peer { from, message }, out),
+                FrameBody::Peer(message) => {
+                    run.lease
+                        .note_mark_reader(from, self.peers.reads_pin_marks(from));
+                    self.input(group, Input::Peer { from, message }, out);
+                }
                 FrameBody::Candidate(report) => {
                     let has_changed = run.peers.get(from) != Some(&report);
                     run.timers.merge(&report.timers);

@@ -4,7 +4,7 @@ use super::{Event, GateOutcome, LeaseTerm, PinRecord, ReplicaState, Request, Req
 use crate::copies::{Checkpoint, InSyncSet, NodeSet};
 use crate::eligibility::EligibilityImpact;
 use crate::id::{Incarnation, NodeId};
-use crate::message::{FenceProof, FromVoter, Pause, PeerMessage, ToVoter};
+use crate::message::{FenceProof, FromVoter, Leave, Pause, PeerMessage, ToVoter};
 use crate::placement::GroupPlacement;
 
 /// An input to the state machine.
@@ -18,6 +18,11 @@ pub enum Input {
     Peer {
         from: NodeId,
         message: PeerMessage,
+    },
+    /// A voter asks whether it may shut down. [`super::Lease::next_dismissal`] has the answer.
+    VoterLeaving {
+        voter: NodeId,
+        leave: Leave,
     },
     /// Whether this node stands by: its standby target is active.
     Standby(bool),

@@ -15,7 +15,7 @@ use crate::id::{Epoch, NodeId, fnv1a};
 use crate::message::{PeerMessage, Pin};
 use crate::time::Timestamp;
 use crate::timetable::Timetable;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The top 24 bits of a ballot's nonce if its proposer may rely on a pin. Voters of every release store it (P14).
@@ -69,6 +69,8 @@ pub(super) struct Pinning {
     retry_at: Option<Timestamp>,
     /// The highest pin that each peer has stored.
     echoes: BTreeMap<NodeId, Pin>,
+    /// The peers whose release follows P14.
+    mark_readers: BTreeSet<NodeId>,
     /// The pin and the wish that their holder has last reported as effective.
     reported: Option<(Pin, u64)>,
     /// A goal that needs a refresh with a ballot counter above this one.
@@ -161,9 +163,10 @@ impl Lease {
             || matches!(self.pinning.barrier, Some((Goal::Rely, _)))
     }
 
-    /// Marks the ballot of a refresh after which the holder may rely on its pin.
+    /// Marks the ballot of a refresh after which the holder may rely on its pin, or on a grant that it got under it.
     pub(super) fn mark_pin(&self, mut ballot: Ballot) -> Ballot {
-        if self.may_run_solo() && !self.pinning.is_manual {
+        let has_solo_grants = self.pinning.release_at.is_some() && self.pinning.barrier.is_none();
+        if (self.may_run_solo() || has_solo_grants) && !self.pinning.is_manual {
             ballot.nonce = (PIN_MARK << MARK_SHIFT) | (ballot.nonce % (1 << MARK_SHIFT));
         }
         ballot
@@ -201,7 +204,9 @@ impl Lease {
     }
 
     fn is_pin_effective(&self) -> bool {
-        self.is_pin_wished() && self.relies_on_pin() && self.pinning.stored == self.pinning.record
+        let is_needed =
+            self.is_pin_wished() || self.voters.values().any(|view| view.departure.is_some());
+        is_needed && self.relies_on_pin() && self.pinning.stored == self.pinning.record
     }
 
     /// Identifies the circumstances in which this holder's pin is effective (P5).
@@ -346,7 +351,8 @@ impl Lease {
 
     fn advance_pin(&mut self, epoch: Epoch, is_settled: bool) {
         let holder = self.config.me;
-        let is_wanted = self.is_pin_wished() && self.may_be_pinned();
+        let is_wanted =
+            (self.is_pin_wished() || self.departure_needs_pin()) && self.may_be_pinned();
         if self.current_pin().is_promise() && self.current_pin().epoch < epoch {
             self.adopt_pin(Pin {
                 epoch,
@@ -380,7 +386,7 @@ impl Lease {
         self.pinning.record.relied = None;
         let goal = if is_wanted {
             self.pinning.release_at = None;
-            (self.missing_echoes().next().is_none() || is_disabled(Fault::PinWithoutEchoes))
+            (self.are_candidates_bound() || is_disabled(Fault::PinWithoutEchoes))
                 .then_some(Goal::Rely)
         } else {
             let longest =
@@ -408,13 +414,26 @@ impl Lease {
     }
 
     fn is_majority_renewing(&self) -> bool {
-        let is_recent =
-            |at: Timestamp| self.now.longest_since(at) <= self.config.timetable.lease / 2;
-        let renewing = self
-            .voters
-            .values()
-            .filter(|view| view.grants && view.last_seen.is_some_and(is_recent));
-        renewing.count() >= self.majority()
+        let staying = self.voters.values().filter(|view| view.departure.is_none());
+        staying.filter(|view| self.is_renewing(view)).count() >= self.majority()
+    }
+
+    /// Returns whether no candidate can take over without this node's voter, once a marked refresh is chosen (P4, S3).
+    fn are_candidates_bound(&self) -> bool {
+        self.missing_echoes().all(|node| {
+            let is_outdated = self.copies().is_some_and(|set| !set.is_in_sync(node));
+            let obeys_mark = self.pinning.mark_readers.contains(&node);
+            self.departure_needs_pin() && (obeys_mark || is_outdated)
+        })
+    }
+
+    /// Records whether the release of another candidate follows P14.
+    pub fn note_mark_reader(&mut self, node: NodeId, reads_marks: bool) {
+        if reads_marks {
+            self.pinning.mark_readers.insert(node);
+        } else {
+            self.pinning.mark_readers.remove(&node);
+        }
     }
 
     /// Returns whether the pin waits for a refresh.

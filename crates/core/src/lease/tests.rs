@@ -1,6 +1,7 @@
 //! Tests of individual lease rules on a perfect network. The simulator covers combined faults.
 
 mod copies;
+mod departure;
 mod eligibility;
 mod ending;
 mod fencing;

@@ -1,5 +1,6 @@
 //! What this node knows of the voters and of the other candidates, and how old that is.
 
+use super::departure::Departure;
 use super::{Command, Event, Lease, Phase};
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::fault::{Fault, is_disabled};
@@ -34,8 +35,9 @@ pub(super) struct VoterView {
     pub other_voters: Option<Timestamp>,
     /// When it last reported that this node is not a candidate.
     pub not_candidate: Option<Timestamp>,
-    /// It granted this node's latest request for the lease. Only the status uses this.
+    /// It granted this node's latest request for the lease.
     pub grants: bool,
+    pub departure: Option<Departure>,
 }
 
 /// The latest hello of another candidate.
@@ -77,6 +79,7 @@ impl Lease {
         }
 
         view.last_seen = Some(now);
+        view.departure.take_if(|departure| departure.has_ended(now));
         // During a handover, the refusal can refer to the successor.
         if matches!(
             message,
@@ -301,6 +304,12 @@ impl Lease {
         view.reported.is_some_and(|reported| {
             self.now.longest_since(reported) <= self.config.timetable.lease / 2
         })
+    }
+
+    /// Returns whether this voter is reachable and has granted the latest renewal.
+    pub(super) fn is_renewing(&self, view: &VoterView) -> bool {
+        let is_recent = |at| self.now.longest_since(at) <= self.config.timetable.lease / 2;
+        view.grants && view.last_seen.is_some_and(is_recent)
     }
 
     pub(super) fn answering(&self) -> usize {

@@ -40,6 +40,9 @@ pub struct ClusterStatus {
     /// configuration. Releases up to 0.4.0 do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recorded_cluster: Option<String>,
+    /// During a shutdown, the groups that still need this vote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needed_by: Option<Vec<String>>,
 }
 
 /// Two machines that run with the key of one node.
@@ -203,10 +206,14 @@ pub struct Takeover {
 /// # Errors
 /// Fails if the arbiter does not reply in time, or if the reply is invalid.
 pub fn query(cluster: &str, timeout: Duration) -> Result<Option<ClusterStatus>, ControlError> {
-    let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter")?;
-    client.wait(timeout, || {})?;
-    let clusters: Vec<ClusterStatus> = serde_json::from_str(&client.line()?)?;
-    Ok(clusters
+    Ok(query_all(timeout)?
         .into_iter()
         .find(|status| status.cluster == cluster))
+}
+
+/// Like [`query`], for every cluster.
+pub fn query_all(timeout: Duration) -> Result<Vec<ClusterStatus>, ControlError> {
+    let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter")?;
+    client.wait(timeout, || {})?;
+    Ok(serde_json::from_str(&client.line()?)?)
 }

@@ -13,6 +13,8 @@ const STEPS_PER_LEASE: u32 = 12;
 const RELEASE_LIFETIME: Duration = Duration::from_secs(30);
 /// The feature bit for [`crate::bulk`].
 const READS_BULK: u8 = 1;
+/// The feature bit for [`crate::FrameBody::Leave`].
+const READS_LEAVE: u8 = 2;
 
 /// The part of a handshake payload that follows the session index. Releases up to 0.3.0 omit it.
 #[derive(Clone, Copy, Default)]
@@ -20,6 +22,7 @@ pub(super) struct Introduction {
     boot: Option<Boot>,
     pub release: Option<Release>,
     pub reads_bulk: bool,
+    reads_leave: bool,
 }
 
 impl Introduction {
@@ -28,6 +31,7 @@ impl Introduction {
             boot: parse_boot(now, bytes),
             release: bytes.get(16..).and_then(Release::parse),
             reads_bulk: bytes.get(22).is_some_and(|bits| bits & READS_BULK != 0),
+            reads_leave: bytes.get(22).is_some_and(|bits| bits & READS_LEAVE != 0),
         }
     }
 }
@@ -57,6 +61,7 @@ impl Peer {
             self.last_seen = Some(now);
             self.unanswered_since = None;
             self.release = sender.release;
+            self.reads_leave = sender.reads_leave;
             self.boot = sender.boot.map(|boot| boot.id);
         })
     }
@@ -80,7 +85,7 @@ impl Endpoint {
             .into_iter()
             .chain(boot.flat_map(u64::to_be_bytes))
             .chain(release)
-            .chain(self.boot.map(|_| READS_BULK))
+            .chain(self.boot.map(|_| READS_BULK | READS_LEAVE))
             .collect()
     }
 
@@ -91,6 +96,19 @@ impl Endpoint {
             .iter()
             .filter(move |(_, it)| it.last_seen.is_some_and(|at| now < at + RELEASE_LIFETIME));
         recent.map(|(node, peer)| (*node, peer.release))
+    }
+
+    /// Returns whether `node` can decode a request to shut down. Releases up to 0.6.0 cannot.
+    #[must_use]
+    pub fn reads_leave(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.reads_leave)
+    }
+
+    /// Returns whether `node` obeys the mark of a pin (P14).
+    #[must_use]
+    pub fn reads_pin_marks(&self, node: NodeId) -> bool {
+        let release = self.peers.get(&node).and_then(|peer| peer.release);
+        release.is_some_and(|release| release >= Release([0, 6, 0]))
     }
 
     /// Returns the standing of the machine that sent the latest packet of `node`.

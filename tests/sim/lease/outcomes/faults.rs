@@ -29,6 +29,8 @@ pub enum Fault {
     DiskPath,
     DiskProcessRestarts,
     Pin,
+    /// The other voters announce a shutdown, which pins the primary without a promise of its standby.
+    Shutdown,
     Resume,
     /// The primary stays off for some leases, and an operator tries to take over.
     Takeover,
@@ -38,13 +40,14 @@ impl Scenario {
     /// Returns the faults that only this scenario has.
     pub(super) fn faults(self) -> &'static [Fault] {
         use Fault::{
-            DiskPath, DiskProcessRestarts, Freeze, Partition, Pin, Request, Resume, Takeover,
+            DiskPath, DiskProcessRestarts, Freeze, Partition, Pin, Request, Resume, Shutdown,
+            Takeover,
         };
         match self {
             Scenario::QuorumDisk | Scenario::DiskRegrouping => {
                 &[Partition, Freeze, DiskPath, DiskProcessRestarts]
             }
-            Scenario::Pin => &[Partition, Freeze, Pin, Resume, Request, Takeover],
+            Scenario::Pin => &[Partition, Freeze, Pin, Resume, Request, Shutdown, Takeover],
             Scenario::AddressPair => &[Partition, Freeze, Request],
             Scenario::ManualPair => &[Partition, Freeze, Request, Takeover],
             _ => &[],
@@ -373,6 +376,7 @@ impl World {
                 self.schedule(span / 4, Event::StartDaemons(node));
             }
             Fault::Pin => self.input(candidate, Input::Pin),
+            Fault::Shutdown => self.begin_shutdown(),
             Fault::Resume => self.input(candidate, Input::Pause(false)),
             Fault::Takeover if self.machines.iter().any(|machine| machine.dead) => {
                 self.take_over_if_off(candidate)

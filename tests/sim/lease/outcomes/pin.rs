@@ -5,6 +5,7 @@ use super::world::{Event, LEASE, LEASE_MAX, World};
 use crate::cluster::{id, index};
 use hotspare_core::Checkpoint;
 use hotspare_core::lease::{Input, Lease, PinRecord};
+use hotspare_core::message::Leave;
 
 /// Long enough for a few rounds of messages and for the longest lease to expire.
 const PIN_TIMEOUT: u64 = 4 * LEASE_MAX;
@@ -60,6 +61,28 @@ impl World {
             self.boot(standby);
         }
         self.input(standby, Input::Pause(false));
+    }
+
+    pub fn begin_shutdown(&mut self) {
+        let Some(primary) = self.active().next() else {
+            return;
+        };
+        let span = self.rng.below(2 * LEASE);
+        self.isolate((primary + 1) % self.candidates, [u64::MAX; 2], span);
+        for request in 0..4 {
+            self.schedule(request * LEASE / 4, Event::VotersLeave(primary));
+        }
+        self.schedule(span, Event::Contest);
+    }
+
+    pub fn announce_shutdown(&mut self, primary: usize) {
+        for voter in self.other_nodes(primary).map(id) {
+            if let Some(client) = &mut self.machines[primary].live.client {
+                client.lease.note_mark_reader(voter, true);
+            }
+            let leave = Leave::Now;
+            self.input(primary, Input::VoterLeaving { voter, leave });
+        }
     }
 
     pub fn pin_stored(&mut self, machine: usize, process: u64, record: Option<PinRecord>) {

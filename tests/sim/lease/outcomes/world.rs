@@ -165,6 +165,7 @@ pub enum Event {
     StartDaemons(usize),
     Takeover(usize),
     Contest,
+    VotersLeave(usize),
     ProbeAddress,
     /// `record` is `None` if the write has failed.
     PinStored {
@@ -469,6 +470,7 @@ impl World {
             Event::Boot(machine) => self.boot(machine),
             Event::Revive(machine) => self.revive(machine),
             Event::ProbeAddress => self.probe_address(),
+            Event::VotersLeave(primary) => self.announce_shutdown(primary),
             Event::Contest => self.contest(),
             Event::Takeover(machine) => self.take_over_if_off(machine),
             Event::PinStored {

@@ -10,9 +10,9 @@ use crate::voter::{Register, VolatileState, Voter};
 use crate::{Checkpoint, Epoch, NodeId, NodeSet, Timetable};
 use std::time::Duration;
 
-const WITNESS: NodeId = VOTERS[0];
+pub const WITNESS: NodeId = VOTERS[0];
 const PAIR: &[NodeId] = &[A, B];
-const THREE: &[NodeId] = &[A, B, WITNESS];
+pub const THREE: &[NodeId] = &[A, B, WITNESS];
 const TAKEOVER: Input = Input::Takeover {
     request: 7,
     from: A,
@@ -37,7 +37,7 @@ fn both() -> NodeSet {
 }
 
 /// Starts a cluster in which A is primary. Two voters are a manual pair with replicated data.
-fn start(voters: &[NodeId], gates: bool) -> VirtualCluster {
+pub fn start(voters: &[NodeId], gates: bool) -> VirtualCluster {
     let is_manual = voters.len() == 2;
     let voter = |id: NodeId| {
         let voter = Voter::new(
