@@ -39,7 +39,7 @@ use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::page::PageReader;
-use hotspare_ipc::{Client, ControlReply, ControlRequest, gate_files, mount_point};
+use hotspare_ipc::{Client, ControlReply, ControlRequest, GateExit, StopProof, gate_files, mount_point};
 use hotspare_os::invocation::LastInvocation;
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl::value;
@@ -138,6 +138,7 @@ fn guard(args: &Args) -> Result<Exit> {
     let group = &args.group;
     let _ = fs::create_dir_all(paths::GATES);
     let _ = fs::remove_file(gate_files::open_file(group));
+    let last_proof = files::read_json::<StopProof>(gate_files::file(group, "proof"));
     let _ = fs::remove_file(gate_files::file(group, "proof"));
     let _ = fs::remove_dir(gate_files::suspendable_marker(group));
 
@@ -152,6 +153,10 @@ fn guard(args: &Args) -> Result<Exit> {
         slice.kill();
     }
     slice.freezer.thaw();
+    if last_proof.is_ok_and(|proof| proof.how != GateExit::Stopped) {
+        // systemd refuses to start a unit that was killed during a suspension while `systemctl thaw` waited for it.
+        let _ = systemd::run("thaw", &[args.slice()]);
+    }
     let left = addresses.sweep()?;
     ensure!(
         left.is_empty(),
