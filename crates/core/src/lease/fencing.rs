@@ -84,9 +84,7 @@ impl Lease {
             return;
         };
         // P7: a primary that seems not to renew may be running on its own voter.
-        if (self.pinning.is_manual || self.promised_to().is_some())
-            && !is_disabled(Fault::PinnedIsFenced)
-        {
+        if (self.pinning.is_manual || self.knows_of_pin()) && !is_disabled(Fault::PinnedIsFenced) {
             return;
         }
         if self.fencing.asked.is_some() || !self.now.any_past(self.fencing.not_before) {

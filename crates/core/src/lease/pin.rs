@@ -22,6 +22,10 @@ use std::time::Duration;
 const PIN_MARK: u64 = 0x0070_696e;
 const MARK_SHIFT: u32 = 40;
 
+fn is_marked(ballot: Ballot, holder: NodeId) -> bool {
+    ballot.nonce >> MARK_SHIFT == PIN_MARK && ballot.node == holder
+}
+
 /// A candidate's durable state for pinning. The default is never stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PinRecord {
@@ -181,9 +185,8 @@ impl Lease {
         } else {
             1
         };
-        let is_marked = ballot.nonce >> MARK_SHIFT == PIN_MARK && ballot.node == holder;
         let is_new = (epoch, version) > (known.epoch, known.version);
-        if is_marked
+        if is_marked(ballot, holder)
             && is_new
             && self.config.voters.contains(&holder)
             && !is_disabled(Fault::PinMarkIgnored)
@@ -194,6 +197,14 @@ impl Lease {
                 holder,
             });
         }
+    }
+
+    /// Returns whether this node has a promise, or would make one in its next bid (P7).
+    pub(super) fn knows_of_pin(&self) -> bool {
+        let values = self.voters.values().filter_map(|view| view.accepted);
+        let newest = values.max_by_key(|(ballot, _)| *ballot);
+        self.promised_to().is_some()
+            || newest.is_some_and(|(ballot, value)| is_marked(ballot, value.holder))
     }
 
     fn relies_on_pin(&self) -> bool {

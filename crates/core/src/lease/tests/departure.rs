@@ -1,9 +1,9 @@
 //! Voters that shut down (S1 to S3).
 
 use super::fixture::*;
-use super::pin::{THREE, WITNESS, start};
+use super::pin::{THREE, WITNESS, has_fenced, settings, start};
 use crate::NodeId;
-use crate::lease::{Input, Lease, LeaseConfig, PhaseName};
+use crate::lease::{Input, Lease, PhaseName};
 use crate::message::Leave::{self, Now, Soon};
 use std::collections::BTreeSet;
 
@@ -83,22 +83,20 @@ fn s2_the_last_voter_leaves_a_pin_that_ends_when_any_voter_returns() {
 }
 
 #[test]
-fn s3_a_candidate_that_has_missed_the_pin_does_not_take_over() {
+fn s3_a_candidate_that_has_missed_the_pin_neither_fences_nor_takes_over() {
     let mut cluster = healthy();
     cluster.partitioned.insert(B);
     ask(&mut cluster, &[(WITNESS, Now)], 500);
 
     cluster.partitioned = [A].into();
-    let settings = LeaseConfig {
-        voters: THREE.into(),
-        ..config(B, &[A, B])
-    };
+    cluster.commands.clear();
     cluster
         .leases
-        .insert(B, Lease::new(settings, cluster.now, 9, 9));
+        .insert(B, Lease::new(settings(B, THREE), cluster.now, 9, 9));
     cluster.input(B, Input::Standby(true));
     cluster.run(60_000);
     assert_eq!(cluster.leases[&B].pin_status().promised_to, Some(A));
+    assert!(!has_fenced(&cluster));
     assert_eq!(
         (cluster.phase(A), cluster.acquired(B)),
         (PhaseName::Held, None)

@@ -18,7 +18,7 @@ const TAKEOVER: Input = Input::Takeover {
     from: A,
 };
 
-fn settings(me: NodeId, voters: &[NodeId]) -> LeaseConfig {
+pub fn settings(me: NodeId, voters: &[NodeId]) -> LeaseConfig {
     let fence = FenceConfig {
         silence: LEASE / 4,
         delay: Duration::ZERO,
@@ -116,7 +116,7 @@ fn power_off_a(cluster: &mut VirtualCluster) {
     isolate_a(cluster);
 }
 
-fn has_fenced(cluster: &VirtualCluster) -> bool {
+pub fn has_fenced(cluster: &VirtualCluster) -> bool {
     cluster
         .commands
         .iter()
