@@ -10,7 +10,7 @@ use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::status::voter::VotingState;
 
-/// Reports a pause, and whether it pins the primary.
+/// Reports a pause or a pin.
 pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Diagnosis {
     let is_pinned = primary.has(Cause::Pinned);
     let mode = if is_pinned {
@@ -21,6 +21,15 @@ pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> 
 
     // A pinned primary needs its voters again after a resume.
     let missing = select(&config.voters, |voter| is_pinned && state.lacks_vote(voter));
+    if !primary.paused {
+        return finding!(
+            NoMajority,
+            "no failover: {}, pinned while the other voters are shut down",
+            state.runs_on()
+        )
+        .explain(advice::missing_voters(config, state, &missing))
+        .advise(["start the other voters, which ends the pin".into()]);
+    }
     finding!(
         Paused,
         "{}, {mode} automatic failover is paused",

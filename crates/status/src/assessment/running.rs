@@ -63,6 +63,7 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
             .faults()
             .into_iter()
             .filter(|it| node.failed.is_none() || it.cause != Cause::UnitStopped)
+            .filter(|it| node.paused || it.cause != Cause::Pinned)
         {
             let mut finding = if name != on {
                 finding!(StandbyUnhealthy, "{runs}, but {name} is unhealthy")

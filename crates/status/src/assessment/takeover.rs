@@ -7,7 +7,7 @@ use crate::select;
 use crate::verdict::{Diagnosis, DiagnosisKind};
 use hotspare_config::Config;
 use hotspare_core::NodeId;
-use hotspare_core::eligibility::CandidateCondition;
+use hotspare_core::eligibility::{CandidateCondition, Cause};
 use hotspare_core::takeover::{FenceEvidence, Obstacle, Outlook, VoteEvidence, write_limit};
 use hotspare_core::timetable::LEASE_MAX;
 use hotspare_daemon::admission::local_data;
@@ -21,7 +21,7 @@ pub fn assess(
     primary: &CandidateState,
     outlook: &Outlook,
 ) -> (Vec<String>, Vec<Diagnosis>) {
-    if primary.paused {
+    if primary.paused || primary.has(Cause::Pinned) {
         return (
             Vec::new(),
             vec![super::manual::paused(config, state, primary)],

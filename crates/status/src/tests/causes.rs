@@ -64,6 +64,19 @@ fn a_pinned_primary_gets_its_voters_back_before_a_resume() {
 }
 
 #[test]
+fn a_pin_from_a_shutdown_needs_only_the_voters() {
+    let mut s = healthy();
+    report(&mut s, 0).voters.truncate(1);
+    reason(&mut s, 0, Cause::Pinned, "pinned");
+    let text = summary(&s).join("\n");
+    assert!(text.contains("voters are shut down"), "{text}");
+    assert!(
+        !text.contains("doctor") && !text.contains("resume"),
+        "{text}"
+    );
+}
+
+#[test]
 fn the_end_of_a_pin_needs_no_repair() {
     let mut s = healthy();
     reason(&mut s, 0, Cause::Promised, "its pin ends");
