@@ -4,6 +4,7 @@ use super::tree::Pinned;
 use super::{create_private_directory, files, places};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::Group;
+use hotspare_os::files::if_exists;
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Content, Entry};
@@ -15,8 +16,8 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Error, ErrorKind, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown, symlink};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, lchown, symlink};
+use std::path::{Component, Path, PathBuf};
 
 /// The largest file that fits in a request.
 pub const SIZE_MAX: usize = 2 * hotspare_config::limits::FILE;
@@ -103,6 +104,10 @@ impl Replacement {
 
     /// Keeps the backup outside /etc, where a wildcard could include it in the configuration.
     pub fn back_up(&self) -> io::Result<Option<PathBuf>> {
+        self.back_up_in(&Path::new(FOOTPRINT_STATE).join("backup"))
+    }
+
+    fn back_up_in(&self, root: &Path) -> io::Result<Option<PathBuf>> {
         let Some(old) = self
             .old
             .as_ref()
@@ -110,27 +115,41 @@ impl Replacement {
         else {
             return Ok(None);
         };
-        let stem = format!("{FOOTPRINT_STATE}/backup{}.", self.path);
-        let backup = format!(
-            "{stem}{}",
-            jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")
-        );
-        let parent = &Path::new(&backup).with_file_name("");
-        create_private_directory(parent)?;
-        cmd!("cp", "-aT", "--", &self.path, &backup).run()?;
-        if Pinned::open(Path::new(&backup))?
+        let path = Path::new(&self.path);
+        let original = Pinned::open(path)?;
+        if original
             .read()?
             .is_none_or(|(it, _)| it.content != old.content)
         {
             return Err(has_changed());
         }
-        if matches!(old.content, Content::File(_)) {
-            File::open(&backup)?.sync_all()?;
+
+        let parent = &create_backup_directory(root, &path.with_file_name(""))?;
+        let name = path.file_name().ok_or(ErrorKind::InvalidInput)?;
+        let stem = format!("{}.", parent.join(name).display());
+        let backup = format!(
+            "{stem}{}",
+            jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")
+        );
+        // Both branches fail if the name is taken, even by a link.
+        if let Content::Link(target) = &old.content {
+            let owner = original.0.metadata()?;
+            symlink(target, &backup)?;
+            lchown(&backup, Some(owner.uid()), Some(owner.gid()))?;
+        } else {
+            let file = File::create_new(&backup)?;
+            cmd!("cp", "-aLT", "/proc/self/fd/0", &backup)
+                .stdin(File::open(original.path())?)
+                .run()
+                .inspect_err(|_| drop(fs::remove_file(&backup)))?;
+            file.sync_all()?;
         }
         File::open(parent)?.sync_all()?;
 
-        let mut all =
-            Vec::from_iter(hotspare_os::files::list(parent).map(|it| it.display().to_string()));
+        let mut all: Vec<String> = hotspare_os::files::list(parent)
+            .filter(|it| it.is_symlink() || it.is_file())
+            .map(|it| it.display().to_string())
+            .collect();
         all.retain(|it| it.starts_with(&stem) && it.len() == backup.len() && *it != backup);
         all.sort();
         if all.len() >= BACKUPS_MAX {
@@ -214,6 +233,26 @@ impl Replacement {
     }
 }
 
+/// Creates the counterpart of `directory` below `root`, which no other user can enter.
+///
+/// The service's user can name a directory after an earlier backup, which may be a link to anywhere. Such a directory
+/// gets a `~` after its name.
+fn create_backup_directory(root: &Path, directory: &Path) -> io::Result<PathBuf> {
+    let mut path = root.to_path_buf();
+    for component in directory.components() {
+        match component {
+            Component::RootDir => continue,
+            Component::Normal(name) => path.push(name),
+            _ => return Err(ErrorKind::InvalidInput.into()),
+        }
+        while if_exists(path.symlink_metadata())?.is_some_and(|it| !it.is_dir()) {
+            path.as_mut_os_string().push("~");
+        }
+    }
+    create_private_directory(&path)?;
+    Ok(path)
+}
+
 fn set_access(file: &Pinned, entry: &Entry) -> io::Result<()> {
     let uid = resolve_id(&Account::User(entry.user.clone()));
     let gid = resolve_id(&Account::Group(entry.group.clone()));
@@ -244,7 +283,86 @@ fn set_access(file: &Pinned, entry: &Entry) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::MetadataExt;
+
+    fn removal(path: &Path) -> Replacement {
+        Replacement {
+            path: path.display().to_string(),
+            old: files::entry(path).unwrap(),
+            new: None,
+            content: String::new(),
+        }
+    }
+
+    #[test]
+    fn earlier_backup_neither_redirects_nor_blocks_a_later_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        let back_up = |file: &Path| removal(file).back_up_in(&path("backup"));
+        fs::create_dir(path("outside")).unwrap();
+        symlink(path("outside"), path("link")).unwrap();
+        symlink(path("outside/missing"), path("dangling")).unwrap();
+        fs::write(path("file"), "old").unwrap();
+
+        for name in ["link", "dangling", "file"] {
+            let earlier = back_up(&path(name)).unwrap().unwrap();
+            let namesake = directory.path().join(earlier.file_name().unwrap());
+            let key = namesake.join("sub/key");
+            fs::create_dir_all(namesake.join("sub")).unwrap();
+            fs::write(&key, "key").unwrap();
+            fs::set_permissions(&key, Permissions::from_mode(0o640)).unwrap();
+
+            let later = back_up(&key);
+            assert_eq!(fs::read_dir(path("outside")).unwrap().count(), 0);
+            let later = later.unwrap().unwrap();
+            assert!(later.canonicalize().unwrap().starts_with(path("backup")));
+            assert_eq!(files::entry(&later).unwrap(), files::entry(&key).unwrap());
+            assert_eq!(
+                files::entry(&earlier).unwrap(),
+                files::entry(&path(name)).unwrap()
+            );
+        }
+    }
+
+    #[test]
+    fn file_behind_a_link_is_not_backed_up() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::create_dir(path("outside")).unwrap();
+        fs::write(path("outside/key"), "key").unwrap();
+        symlink("outside", path("link")).unwrap();
+
+        assert!(
+            removal(&path("link/key"))
+                .back_up_in(&path("backup"))
+                .is_err()
+        );
+        assert!(!path("backup").exists());
+    }
+
+    #[test]
+    fn pruning_keeps_the_first_backup_and_skips_directories() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
+        let root = directory.path().join("backup");
+        let earlier = |number: usize| {
+            PathBuf::from(format!(
+                "{}{}.20200101T000000.{number:03}Z",
+                root.display(),
+                file.display()
+            ))
+        };
+        fs::write(&file, "old").unwrap();
+        fs::create_dir_all(earlier(1)).unwrap();
+        for number in (2..=BACKUPS_MAX).chain([0]) {
+            symlink(&file, earlier(number)).unwrap();
+        }
+
+        removal(&file).back_up_in(&root).unwrap();
+        assert_eq!(
+            [0, 1, 2, 3].map(|it| earlier(it).exists()),
+            [true, true, false, true]
+        );
+    }
 
     #[test]
     fn nothing_is_written_through_a_link_or_over_another_version() {
