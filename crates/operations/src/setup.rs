@@ -128,6 +128,9 @@ fn create(
         pair::check_existing(&args.pair, &config)?;
     }
 
+    if let Some(adoption) = &options.adoption {
+        adoption.check_disks(cluster, &draft)?;
+    }
     let disk = pair::plan_disk(options, &draft, existing.is_some())?;
     let ports = PortTest::run(&config, &args.nodes);
     ensure_no_problems(&ports.problems())?;

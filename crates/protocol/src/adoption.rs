@@ -38,6 +38,8 @@ pub struct DrbdMount {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrbdStep {
+    /// Fails if the conversion would be refused, and changes nothing.
+    Check(DrbdResource),
     /// Unmounts the primary and takes it down, provided that the peer has all data.
     Release(DrbdResource),
     /// Replaces DRBD's metadata with that of a replica, and keeps the data.

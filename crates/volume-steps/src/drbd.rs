@@ -1,7 +1,8 @@
 //! Turns the disk of a DRBD resource into a replica, and back. Only the metadata changes.
 
 use crate::context::LocalVolume;
-use crate::{disk, probe};
+use crate::{disk, probe, sandbox};
+use hotspare_backing::external::ExternalMetadata;
 use hotspare_backing::offline;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process};
@@ -10,20 +11,51 @@ use std::path::Path;
 
 const IN_SYNC: &str = "UpToDate/UpToDate";
 
+/// Runs `drbdadm` with a verb and a resource, which may be empty.
+type Drbdadm<'a> = &'a dyn Fn(&str, &str) -> Result<String>;
+
 fn drbdadm(verb: &str, resource: &str) -> Result<String> {
     let program =
         process::find_tool("drbdadm").context(Exit::Unavailable, "drbdadm is not installed")?;
     Ok(std::process::Command::new(program)
         .args(verb.split(' '))
-        .arg(resource)
+        .args(resource.split_whitespace())
         .run()?
         .trim()
         .into())
 }
 
-fn names() -> Vec<String> {
-    let listed = drbdadm("sh-resource", "all").unwrap_or_default();
-    listed.split_whitespace().map(String::from).collect()
+fn names(drbdadm: Drbdadm<'_>) -> Result<Vec<String>> {
+    // Unlike `sh-resource all`, this succeeds if there are none.
+    let listed = drbdadm("sh-resources", "")
+        .help("Correct DRBD's configuration, and repeat the command.")?;
+    Ok(listed.split_whitespace().map(String::from).collect())
+}
+
+#[derive(PartialEq)]
+enum Role {
+    Primary,
+    Secondary,
+    Down,
+}
+
+fn role(drbdadm: Drbdadm<'_>, name: &str) -> Result<Role> {
+    let devices = drbdadm("sh-dev", name)?;
+    match drbdadm("role", name) {
+        Ok(role) if role.starts_with("Primary") => Ok(Role::Primary),
+        Ok(role) if role.starts_with("Secondary") => Ok(Role::Secondary),
+        // The query also fails for a resource that is down, but that has no device.
+        Err(failure) if devices.lines().any(|it| Path::new(it).exists()) => Err(failure),
+        _ => Ok(Role::Down),
+    }
+}
+
+/// Checks whether the content of a primary's `device` is known to end before a replica's internal metadata.
+fn has_room(device: &str, disk_bytes: u64) -> Result<bool> {
+    let room = offline::data_bytes(disk_bytes);
+    let head = probe::head(device, offline::PROBE_LEN)?;
+    let fits = |signature: &offline::Signature| signature.end(&head).is_some_and(|end| end <= room);
+    Ok(probe::capacity(device)? <= room && offline::scan(Path::new(device))?.iter().all(fits))
 }
 
 /// Lists the mounts of `device` in the `table` of the kernel or in fstab.
@@ -38,10 +70,17 @@ fn mounts(table: &str, device: &str) -> Vec<DrbdMount> {
 
 /// Describes the resources that are up.
 pub fn resources() -> Result<Vec<DrbdResource>> {
+    if process::find_tool("drbdadm").is_none() {
+        return Ok(Vec::new());
+    }
+    describe_resources(&drbdadm)
+}
+
+fn describe_resources(drbdadm: Drbdadm<'_>) -> Result<Vec<DrbdResource>> {
     let mut found = Vec::new();
-    for name in names() {
-        let role = drbdadm("role", &name).unwrap_or_default();
-        if !role.starts_with("Primary") && !role.starts_with("Secondary") {
+    for name in names(drbdadm)? {
+        let role = role(drbdadm, &name)?;
+        if role == Role::Down {
             continue;
         }
         let first = |verb| {
@@ -67,9 +106,9 @@ pub fn resources() -> Result<Vec<DrbdResource>> {
 
         let disk_bytes = probe::capacity(&disk).unwrap_or(0);
         found.push(DrbdResource {
-            has_room: disk_bytes > 0
-                && probe::capacity(&device).is_ok_and(|it| it <= offline::data_bytes(disk_bytes)),
-            is_primary: role.starts_with("Primary"),
+            // A secondary cannot be read, and external metadata suits any content.
+            has_room: has_room(&device, disk_bytes).unwrap_or(false),
+            is_primary: role == Role::Primary,
             mount: mounted.pop(),
             name,
             device,
@@ -83,6 +122,10 @@ pub fn resources() -> Result<Vec<DrbdResource>> {
 
 pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
     match step {
+        DrbdStep::Check(resource) => {
+            drbdadm("get-gi", &resource.name)?;
+            check_replica(local)
+        }
         DrbdStep::Release(DrbdResource { name, device, .. }) => {
             process::run("umount", &[device])?;
             ensure!(
@@ -92,7 +135,7 @@ pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
             );
             drbdadm("down", name).map(drop)
         }
-        DrbdStep::Convert { first } => convert(local, *first),
+        DrbdStep::Convert { first } => convert(&drbdadm, local, *first),
         DrbdStep::Recreate(DrbdResource {
             name,
             disk,
@@ -136,26 +179,66 @@ pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
     }
 }
 
-fn convert(local: &LocalVolume, first: bool) -> Result {
+/// Fails if a replica could not be created on the disk, or be opened by its daemon. DRBD may still be using the disk.
+fn check_replica(local: &LocalVolume) -> Result {
+    let place = local.place()?;
     let path = local.backing()?;
-    let all = names();
-    let name = all
-        .iter()
-        .find(|name| drbdadm("sh-ll-dev", name).is_ok_and(|disk| disk == path));
+    probe::survey(local)?;
+    probe::ensure_no_writer(path)?;
+    if let Some(file) = &place.metadata {
+        ExternalMetadata::open(file, &place.path).annotate(|failure| failure.help = None).help(
+            "The disk has no room for internal metadata. Correct this, or copy the data to a new volume with --data and without --adopt.",
+        )?;
+        let total = probe::capacity(path)?;
+        let name = &file.display().to_string();
+        disk::ensure_persistent(name)?;
+        disk::ensure_free_space(name, total - offline::data_bytes(total))?;
+        sandbox::ensure_writable(&local.volume.name, file)?;
+    }
+    sandbox::ensure_writable(&local.volume.name, &place.path)
+}
+
+fn resource_on(drbdadm: Drbdadm<'_>, disk: &str) -> Result<Option<String>> {
+    for name in names(drbdadm)? {
+        if drbdadm("sh-ll-dev", &name)? == disk {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+fn has_metadata(drbdadm: Drbdadm<'_>, name: &str) -> Result<bool> {
+    let Err(failure) = drbdadm("get-gi", name) else {
+        return Ok(true);
+    };
+    // Only `dump-md` tells missing metadata from other causes.
+    match drbdadm("dump-md", name) {
+        Err(cause) if cause.message.contains("No valid meta data found") => Ok(false),
+        _ => Err(failure),
+    }
+}
+
+fn convert(drbdadm: Drbdadm<'_>, local: &LocalVolume, first: bool) -> Result {
+    let path = local.backing()?;
+    let name = resource_on(drbdadm, path)?;
     // A replica beside valid metadata of DRBD is left from an earlier adoption.
-    let is_drbd = name.is_some_and(|name| drbdadm("get-gi", name).is_ok());
+    let is_drbd = match &name {
+        Some(name) => has_metadata(drbdadm, name)?,
+        None => false,
+    };
     if !is_drbd && probe::survey(local)?.replica.is_some() {
         return Ok(());
     }
-    let name = name.ok_or_else(|| failure!(No, "{path} belongs to no DRBD resource"))?;
+    let name = &name.ok_or_else(|| failure!(No, "{path} belongs to no DRBD resource"))?;
     ensure!(
-        !drbdadm("role", name).is_ok_and(|role| role.starts_with("Primary")),
+        role(drbdadm, name)? != Role::Primary,
         No,
         "{name} has been promoted again, so it may have writes that the volume lacks",
         help = "Save them, and run: drbdadm secondary {name}"
     );
 
     if is_drbd {
+        check_replica(local)?; // An interrupted adoption may be repeated much later.
         drbdadm("down", name)?;
         drbdadm("-- --force wipe-md", name)?;
     }
@@ -164,3 +247,6 @@ fn convert(local: &LocalVolume, first: bool) -> Result {
     }
     disk::erase(local, &["--destroy", "last-copy"])
 }
+
+#[cfg(test)]
+mod tests;

@@ -22,6 +22,7 @@ use context::LocalVolume;
 use hotspare_daemon::say;
 use hotspare_node::{active, control};
 use hotspare_os::prelude::*;
+use hotspare_protocol::adoption::DrbdStep;
 use hotspare_protocol::volume::{DiskIdentity, VolumeAction, VolumeState};
 use serde_json::{Value, json};
 
@@ -42,12 +43,12 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
         .then(|| local.lock())
         .transpose()?;
     // A boot, a push or an upgrade can start the daemon at any time.
-    let _hold = matches!(
-        action,
-        SetAside | Drbd { .. } | SaveImage { .. } | WriteImage { .. } | RevertImage { .. }
-    )
-    .then(|| local.hold_replica())
-    .transpose()?;
+    let needs_hold = match &action {
+        Drbd { step } => !matches!(step, DrbdStep::Check(_)),
+        SetAside | SaveImage { .. } | WriteImage { .. } | RevertImage { .. } => true,
+        _ => false,
+    };
+    let _hold = needs_hold.then(|| local.hold_replica()).transpose()?;
 
     match action {
         State => return Ok(json!(state(local))),

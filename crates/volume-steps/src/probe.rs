@@ -162,12 +162,18 @@ pub fn changed(path: &str) -> Failure {
     )
 }
 
-/// Fails if the disk is mounted, is part of another device, or is open for writing.
-pub fn ensure_unused(path: &str) -> Result {
+/// Fails if the disk is open for writing.
+pub fn ensure_no_writer(path: &str) -> Result {
     let file = fs::metadata(path).reading(path)?;
     if let Some(holder) = writers::holders().get(&(file.dev(), file.ino())) {
         fail!(No, "{holder} {path}");
     }
+    Ok(())
+}
+
+/// Fails if the disk is mounted, is part of another device, or is open for writing.
+pub fn ensure_unused(path: &str) -> Result {
+    ensure_no_writer(path)?;
     match File::options()
         .read(true)
         .custom_flags(nix::libc::O_EXCL)

@@ -195,6 +195,19 @@ impl Adoption {
         Ok(())
     }
 
+    /// Has both nodes check that their disks can become the replicas that `draft` describes.
+    pub fn check_disks(&self, cluster: &dyn Cluster, draft: &str) -> Result {
+        let mut problems = Vec::new();
+        for (node, resource) in &self.resources {
+            if let Err(failure) =
+                cluster.call(node, &drbd(draft, DrbdStep::Check(resource.clone())))
+            {
+                problems.push(failure.to_string());
+            }
+        }
+        ensure_no_problems(&problems)
+    }
+
     fn has_keepalived(&self, node: &String) -> bool {
         self.with_keepalived.contains(node)
     }
