@@ -287,6 +287,11 @@ impl ClusterVoter {
         self.groups.values().any(|voter| !voter.effects.is_empty())
     }
 
+    /// Returns whether no renewal waits for a write.
+    pub fn can_renew(&self) -> bool {
+        self.groups.values().all(|voter| voter.effects.can_renew())
+    }
+
     /// Boot-clock time of the next [`ClusterVoter::tick`].
     #[must_use]
     pub fn wake_at(&self, now: Timestamp) -> Option<u64> {

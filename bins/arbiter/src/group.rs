@@ -1,6 +1,6 @@
 //! The voter of one group: its durable register, its volatile state, and whether it can vote yet.
 
-use crate::effects::{Effect, EffectQueue};
+use crate::effects::{Effect, EffectQueue, Term};
 use crate::reports::CandidateReports;
 use crate::volatile::{StateScope, VolatileStore};
 use hotspare_config::{Config, Group, Node};
@@ -169,7 +169,8 @@ impl GroupVoter {
         let stored = self
             .startup
             .progress(stage, register, self.membership.digest());
-        self.effects.push_write(self.store.prepare_write(stored));
+        self.effects
+            .push_write(self.store.prepare_write(stored), Term::Changed);
 
         let (JoinStage::Joined, VoterState::Joining(joining)) = (stage, &self.state) else {
             return;
@@ -252,7 +253,9 @@ impl GroupVoter {
             voters: Some(self.membership.digest()),
             ..self.store.stored
         };
-        self.effects.push_write(self.store.prepare_write(stored));
+        let term = Term::compare(&self.store.stored, &stored);
+        self.effects
+            .push_write(self.store.prepare_write(stored), term);
     }
 
     /// Persists what this voter has learned after a boot or in a change of the voters.

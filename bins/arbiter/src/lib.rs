@@ -288,8 +288,8 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
                 sockets[socket].1.send(&bytes, &to);
             }
         }
-        // The watchdog also covers a write that hangs.
-        if is_durable || has_written {
+        // The watchdog also covers a write that hangs, unless leases are renewed meanwhile.
+        if is_durable || has_written || clusters.iter().all(ClusterVoter::can_renew) {
             notify::ping_watchdog();
         }
     }

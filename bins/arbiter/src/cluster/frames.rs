@@ -4,7 +4,7 @@ use super::{
     ClusterVoter, Outbox, Outgoing, execute_join_commands, execute_membership_commands,
     execute_voter_commands,
 };
-use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
+use hotspare_core::message::{FromVoter, Refusal, ToVoter, VoterMessage};
 use hotspare_core::startup::VoterState;
 use hotspare_core::{Ballot, NodeId, Timestamp};
 use hotspare_os::prelude::*;
@@ -142,8 +142,10 @@ impl ClusterVoter {
             return Ok(());
         }
 
+        let skips_queue = matches!(body, FrameBody::ToVoter(ToVoter::Renew { .. }))
+            && group_voter.effects.can_renew();
         match (body, &mut group_voter.state) {
-            _ if group_voter.effects.is_full() => {}
+            _ if group_voter.effects.is_full() && !skips_queue => {}
             (FrameBody::ToVoter(message), _) if group_voter.membership.defers(&message) => {}
             (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
                 let replies = outbox.client(from);
