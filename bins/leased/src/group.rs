@@ -298,6 +298,10 @@ impl GroupDriver {
             self.lease.is_claimed() || self.guard.is_attached() || self.requests.has_guard();
         self.coverage
             .update(&actions, self.lease.phase(), has_guard);
+        let wants_failover = self.replicas.is_stalled()
+            && (self.is_handing_over() || self.has_successor_since(None));
+        self.replicas
+            .prepare_failover(wants_failover, &mut self.lease);
         self.replicas.send_updates(config, &self.lease);
         self.triggers.set_alone(self.lease.is_alone());
         if !self.lease.has_prestart() {

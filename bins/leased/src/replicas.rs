@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 struct VolumeClient {
     client: Client,
     is_blank: bool,
+    is_stalled: bool,
     last_sent: Option<ControlReply>,
     catching_up: Option<ResyncSummary>,
 }
@@ -23,6 +24,8 @@ pub struct VolumeClients {
     /// The last in-sync request passed to the lease state machine.
     asked: Option<(Epoch, NodeSet, Checkpoint)>,
     again: bool,
+    /// A stalled volume has a successor, and the voters have been asked to show that they could record it.
+    wants_failover: bool,
 }
 
 impl VolumeClients {
@@ -33,6 +36,7 @@ impl VolumeClients {
             connected: BTreeMap::new(),
             asked: None,
             again: false,
+            wants_failover: false,
         }
     }
 
@@ -44,6 +48,7 @@ impl VolumeClients {
         client: &Client,
         data: ReplicaState,
         is_blank: bool,
+        is_stalled: bool,
     ) -> Option<Input> {
         let known = if self.is_current(client.id, volume) {
             self.requests.update_state(volume, data)
@@ -56,6 +61,7 @@ impl VolumeClients {
                 VolumeClient {
                     client: client.clone(),
                     is_blank,
+                    is_stalled,
                     last_sent: None,
                     catching_up: None,
                 },
@@ -130,6 +136,19 @@ impl VolumeClients {
         due.then_some([Input::Noted(noted), Input::InSync(set)])
     }
 
+    /// Returns whether a volume is about to give up on its disk.
+    pub fn is_stalled(&self) -> bool {
+        self.connected.values().any(|daemon| daemon.is_stalled)
+    }
+
+    /// Tests the voters when a stalled volume gets a successor, because the same stall may block their registers.
+    pub fn prepare_failover(&mut self, is_wanted: bool, lease: &mut Lease) {
+        if is_wanted && !self.wants_failover {
+            lease.record_again();
+        }
+        self.wants_failover = is_wanted;
+    }
+
     /// Sends the current in-sync set to each daemon that does not have it yet.
     pub fn send_updates(&mut self, config: &Config, lease: &Lease) {
         let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else {
@@ -153,6 +172,9 @@ impl VolumeClients {
                 acks: names(&acks),
                 chosen: names(&copies.insync),
                 noted: Some(copies.noted().to_bits()),
+                may_fail_over: Some(
+                    self.wants_failover && (lease.is_settled() || lease.yielding().is_some()),
+                ),
             };
             if daemon.last_sent.as_ref() != Some(&update) && daemon.client.try_send(update.clone())
             {

@@ -414,6 +414,7 @@ impl Engine {
             }
             EngineEvent::ChangingLink { peer, reason } => self.on_changing_link(peer, reason),
             EngineEvent::InSyncSet(set) => {
+                self.handle(Input::MayFailOver(set.may_fail_over.unwrap_or(true)));
                 self.copies = Some(set);
                 self.try_promote();
                 self.apply_in_sync_set();

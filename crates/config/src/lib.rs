@@ -388,6 +388,15 @@ impl Address {
 }
 
 impl Group {
+    /// Returns how long the primary's disk may stall while another node could take over. Disks retry for much longer
+    /// before they report an error.
+    #[must_use]
+    pub fn disk_timeout(&self) -> Duration {
+        self.outage_budget
+            .max(hotspare_core::timetable::BUDGET_DEFAULT)
+            + Duration::from_secs(3)
+    }
+
     /// Returns the maximum time between two nodes detecting the same failure of an `uplink` or `check`.
     #[must_use]
     pub fn uplink_lag(&self) -> Duration {
@@ -621,7 +630,14 @@ impl Config {
             .filter(|it| group.candidates.contains(&it.name));
         let peers: Vec<_> = peers.map(|it| (&it.name, it.key, &it.links)).collect();
         let cluster = (&self.cluster, &self.forced, &self.heartbeat);
-        let settings = (cluster, &group.name, group.removed_data, volume, peers);
+        let settings = (
+            cluster,
+            &group.name,
+            group.removed_data,
+            group.disk_timeout(),
+            volume,
+            peers,
+        );
         let text = format!("{} {settings:?}", env!("CARGO_PKG_VERSION"));
         Some(format!("{:016x}", digest(text.as_bytes())))
     }

@@ -3,7 +3,6 @@
 use super::history::seconds;
 use crate::{agent, client};
 use clap::ValueEnum;
-use hotspare_backing::DISK_TIMEOUT;
 use hotspare_config::{Config, Group};
 use hotspare_os::prelude::*;
 use hotspare_protocol::{DrillAction, NodeRequest};
@@ -17,7 +16,8 @@ use std::time::Duration;
 
 /// Time allowed for a reboot.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
-const STALL_DURATION: Duration = Duration::from_secs(20);
+/// How long a disk stalls beyond its timeout.
+const STALL_MARGIN: Duration = Duration::from_secs(15);
 /// Time allowed for recovery from any fault other than a power cut.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(130);
 
@@ -115,7 +115,11 @@ impl<'a> DrillPlan<'a> {
         client::parse(&client)?;
 
         let budget_ms = u64::try_from(state.group.outage_budget.as_millis()).unwrap_or(u64::MAX);
-        let cut = state.group.outage_budget * 2 + Duration::from_secs(6);
+        let cut = if what == Fault::Disk {
+            state.group.disk_timeout() + STALL_MARGIN
+        } else {
+            state.group.outage_budget * 2 + Duration::from_secs(6)
+        };
         let mut plan = DrillPlan {
             config,
             group: state.group,
@@ -125,7 +129,7 @@ impl<'a> DrillPlan<'a> {
             allowed_ms: budget_ms
                 + host.start_ms
                 + if what == Fault::Disk {
-                    DISK_TIMEOUT.as_millis() as u64
+                    state.group.disk_timeout().as_millis() as u64
                 } else {
                     0
                 },
@@ -204,9 +208,12 @@ impl<'a> DrillPlan<'a> {
                 seconds(self.allowed_ms),
                 seconds(budget),
                 if self.what == Fault::Disk {
-                    " plus the 5 s disk timeout"
+                    format!(
+                        " plus the {} s disk timeout",
+                        group.disk_timeout().as_secs_f64()
+                    )
                 } else {
-                    ""
+                    String::new()
                 }
             ),
         ));
@@ -389,7 +396,7 @@ fn fault_action(what: Fault, group: &str, cut: Duration) -> DrillAction {
         Fault::Daemon => DrillAction::Daemon,
         Fault::Disk => DrillAction::Disk {
             group: group.into(),
-            seconds: STALL_DURATION.as_secs(),
+            seconds: cut.as_secs(),
         },
     }
 }
@@ -407,7 +414,7 @@ fn describe_fault(what: Fault, primary: &str, group: &str, cut: Duration) -> Str
         Fault::Daemon => format!("hotspare-leased is killed on {primary}"),
         Fault::Disk => format!(
             "the disk of {group} on {primary} stalls for {} s",
-            STALL_DURATION.as_secs()
+            cut.as_secs()
         ),
     }
 }

@@ -218,6 +218,9 @@ pub enum ControlRequest {
         /// It has never held data. Releases up to 0.4.0 reject this, and so also count it as unusable.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         blank: bool,
+        /// The primary's disk stalls, so it asks for `may_fail_over`. Releases up to 0.6.0 reject this.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        stalled: bool,
     },
     /// Requests a new in-sync set (`hotspare_volume::InSyncRequests`) on the [`ControlRequest::Volume`] connection.
     /// `set_request` is an increasing sequence number.
@@ -354,6 +357,9 @@ pub enum ControlReply {
         /// The checkpoint that the voters have recorded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         noted: Option<u64>,
+        /// A volume is `stalled`, and another node would take over. Releases up to 0.6.0 omit this.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        may_fail_over: Option<bool>,
     },
     /// `state` is "starting", followed by "up", "failed" or "unknown" (`node` is unreachable or runs an older release).
     /// `units` lists the starting or failed units, if known.

@@ -118,6 +118,7 @@ fn request_format() {
                 volume: volume(),
                 born: true,
                 blank: false,
+                stalled: false,
                 fit: false,
             },
         ),
@@ -177,6 +178,7 @@ fn reply_format() {
                 acks,
                 chosen,
                 noted: None,
+                may_fail_over: None,
             },
         ),
         (

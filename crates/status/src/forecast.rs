@@ -3,7 +3,6 @@
 use crate::assessment::takeover;
 use crate::group::{self, CandidateState, GroupState};
 use crate::select;
-use hotspare_backing::DISK_TIMEOUT;
 use hotspare_config::{Config, Group};
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::{self, Cause};
@@ -172,7 +171,9 @@ fn describe(
         ),
         Some(next) => {
             let (wait, out) = match event {
-                WhatIf::Stalled { node } => (DISK_TIMEOUT, std::slice::from_ref(node)),
+                WhatIf::Stalled { node } => {
+                    (facts.group.disk_timeout(), std::slice::from_ref(node))
+                }
                 WhatIf::Fails { .. } | WhatIf::Switchover { .. } => (Duration::ZERO, lost_nodes),
                 WhatIf::Lost { .. } | WhatIf::CutOff { .. } => {
                     (facts.group.timetable.lease, lost_nodes)
@@ -186,6 +187,11 @@ fn describe(
         }
         None if outlook.keeps_lease => {
             "would be displaced by a higher-priority group and stop".into()
+        }
+        None if matches!(event, WhatIf::Stalled { node } if node == primary)
+            && !facts.group.volumes.is_empty() =>
+        {
+            describe_unchanged(facts, primary, event) + &restrictions
         }
         None if matches!(event, WhatIf::Fails { .. })
             && facts.group.replica.is_none()
@@ -287,7 +293,7 @@ fn describe_unchanged(facts: &GroupState, primary: &str, event: &WhatIf) -> Stri
     match event {
         WhatIf::Stalled { node } if node == primary && !facts.group.volumes.is_empty() => {
             format!(
-                "{primary} would wait for its disk, blocking the service: no other replica is in sync"
+                "{primary} would wait for its disk, blocking the service: no other node could take over"
             )
         }
         WhatIf::Stalled { node } if facts.copies.contains(node) => {
@@ -511,6 +517,21 @@ mod tests {
             forecast(&asked, CandidateCondition::Unready),
             "default: alpha would remain primary: no other candidate is ready"
         );
+    }
+
+    #[test]
+    fn a_stalled_primary_without_a_ready_standby_waits() {
+        let file = include_str!("../../../kdl-examples/volume.kdl");
+        let event = WhatIf::Stalled {
+            node: "alpha".into(),
+        };
+        let text = forecast_with(
+            file,
+            &["alpha", "beta"],
+            &event,
+            CandidateCondition::Unready,
+        );
+        assert!(text.contains("alpha would wait for its disk"), "{text}");
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub fn follow(
         born: false,
         fit: false,
         blank: false,
+        stalled: false,
     };
     loop {
         let Ok(mut client) = Client::leased() else {
@@ -108,6 +109,7 @@ fn forward_replies(mut client: Client, events: &EventSender<EngineEvent>) {
                 acks,
                 chosen,
                 noted,
+                may_fail_over,
             } => {
                 let (Ok(generation), Some(acks), Some(chosen)) =
                     (generation.parse(), nodes(&acks), nodes(&chosen))
@@ -121,6 +123,7 @@ fn forward_replies(mut client: Client, events: &EventSender<EngineEvent>) {
                     acks,
                     chosen,
                     noted: noted.map(Checkpoint::from_bits),
+                    may_fail_over,
                 };
                 if events.send(EngineEvent::InSyncSet(set)).is_err() {
                     return;

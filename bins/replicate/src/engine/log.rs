@@ -136,7 +136,7 @@ fn describe(
             let then = if sealed {
                 "failing over to another replica"
             } else {
-                "waiting, because no other replica is in sync"
+                "waiting, because no other node can take over or no request is blocked"
             };
             let text = format!(
                 "the backing disk has not responded for {} ms: {then}",

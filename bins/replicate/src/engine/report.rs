@@ -36,12 +36,17 @@ impl Engine {
     /// Reports changes of the replica's state to the lease client, which needs it to decide eligibility (H0).
     pub(super) fn report_replica_state(&mut self) {
         let (born, fit) = self.volume.promotability();
+        let understands_stalls = self
+            .copies
+            .as_ref()
+            .is_some_and(|copies| copies.may_fail_over.is_some());
         let report = ControlRequest::Volume {
             group: self.group.clone(),
             volume: self.name.clone(),
             born,
             fit,
             blank: self.volume.is_blank(),
+            stalled: understands_stalls && self.volume.seeks_successor(),
         };
         if self.replica_state.as_ref() != Some(&report) {
             self.replica_state = Some(report.clone());

@@ -6,7 +6,7 @@ use crate::net::{self, dial, export};
 use crate::storage::{local_backing, open::open, saved::SavedVersions};
 use crate::threads;
 use hotspare_backing::backing::Backing;
-use hotspare_backing::{DISK_TIMEOUT, fingerprint, length};
+use hotspare_backing::{fingerprint, length};
 use hotspare_config::{Group, Node, Volume as VolumeSpec};
 use hotspare_daemon::{clock, identity, journal};
 use hotspare_os::paths;
@@ -25,12 +25,12 @@ const COOL_AFTER: Duration = Duration::from_secs(5);
 const SUPERBLOCK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(16);
 
-fn volume_config(spec: &VolumeSpec, others: &[&String]) -> VolumeConfig {
+fn volume_config(group: &Group, spec: &VolumeSpec, others: &[&String]) -> VolumeConfig {
     VolumeConfig {
         grace: GRACE,
         takeover_grace: TAKEOVER_GRACE,
         flush_every: FLUSH_EVERY,
-        disk_timeout: DISK_TIMEOUT,
+        disk_timeout: group.disk_timeout(),
         cool_after: COOL_AFTER,
         superblock_interval: SUPERBLOCK_INTERVAL,
         checkpoint_interval: CHECKPOINT_INTERVAL,
@@ -68,7 +68,7 @@ pub fn run(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Resu
     let place = local_backing(group, spec, me)?;
     let key = identity::load_key(config, me)?;
     let signals = threads::block_stop_signals()?;
-    journal::init();
+    journal::init_nonblocking();
     memlock::lock();
     memlock::reserve(1);
 
@@ -82,7 +82,12 @@ pub fn run(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Resu
 
     let now = Duration::from_nanos(clock::now().boot);
     let extents = content.geometry(backing.capacity).extents();
-    let mut volume = Volume::new(volume_config(spec, &others), now, (sequence, content), bits);
+    let mut volume = Volume::new(
+        volume_config(group, spec, &others),
+        now,
+        (sequence, content),
+        bits,
+    );
 
     let record_path = control::crash_record_path(name);
     let crash_record = recover(&mut volume, &backing, &record_path);

@@ -48,4 +48,6 @@ pub struct InSyncSet {
     pub chosen: NodeSet,
     /// `None` if the lease client is too old to support checkpoints.
     pub noted: Option<Checkpoint>,
+    /// `None` if the lease client is too old to be asked.
+    pub may_fail_over: Option<bool>,
 }

@@ -130,6 +130,14 @@ impl Lease {
         }
     }
 
+    /// Proposes the value again (H8). [`Lease::is_settled`] then shows whether a quorum can write its registers.
+    pub fn record_again(&mut self) {
+        if let Phase::Held(held) = &mut self.phase {
+            held.wanted.outcome_unknown = true;
+            held.refresh_not_before = self.now;
+        }
+    }
+
     /// D1: a write is acknowledged when each of these nodes has it. `None`: nothing may be acknowledged here.
     #[must_use]
     pub fn ack_set(&self) -> Option<NodeSet> {

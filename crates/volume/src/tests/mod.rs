@@ -11,6 +11,7 @@ mod samples;
 mod saved;
 mod sessions;
 mod single_replica;
+mod stall;
 mod verify;
 
 use crate::bitmap::DirtyBitmaps;
