@@ -12,6 +12,19 @@ pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Returns how much a backup may still write to the file system of `file`. It leaves 5 %, or 4 GiB of a large one,
+/// which is more than the health monitor requires of a primary.
+pub fn spare_bytes(file: impl std::os::fd::AsFd) -> io::Result<u64> {
+    let space = rustix::fs::fstatvfs(file)?;
+    let reserve = (space.f_blocks / 20)
+        .saturating_mul(space.f_frsize)
+        .clamp(16 << 20, 4 << 30);
+    Ok(space
+        .f_bavail
+        .saturating_mul(space.f_frsize)
+        .saturating_sub(reserve))
+}
+
 /// Removes a file if it exists.
 pub fn remove(path: impl AsRef<Path>) -> io::Result<()> {
     if_exists(fs::remove_file(path)).map(drop)

@@ -1,7 +1,7 @@
 //! `hotspare volume backup`: stores the snapshot that the local replication daemon sends.
 
 use super::context::LocalVolume;
-use super::{disk, image, probe};
+use super::{image, probe};
 use hotspare_backing::offline;
 use hotspare_ipc::{Client, status::volume};
 use hotspare_node::{active, control, edit};
@@ -12,6 +12,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use serde_json::{Value, json};
 use std::io::{self, Error, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -99,7 +100,14 @@ fn check_target(local: &LocalVolume, to: &str) -> Result {
 
 fn copy(local: &LocalVolume, to: &str) -> Result {
     if to == "-" {
-        return read_chunks(local, |chunk, _| io::stdout().write_all(chunk))
+        let is_file = Path::new("/proc/self/fd/1").is_file();
+        let write = |chunk: &[u8], _| {
+            if is_file {
+                ensure_room(io::stdout(), chunk)?;
+            }
+            io::stdout().write_all(chunk)
+        };
+        return read_chunks(local, write)
             .and_then(|()| io::stdout().flush())
             .context(Exit::IoErr, "the output is incomplete");
     }
@@ -116,11 +124,8 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
         read_chunks(local, |chunk, offset| match signals.read_signal()? {
             Some(_) => Err(io::ErrorKind::Interrupted.into()),
             None if zeros.starts_with(chunk) => Ok(()),
-            // The size of a sparse image is not known in advance.
-            None if disk::ensure_free_space(to, chunk.len() as u64).is_err() => {
-                Err(io::ErrorKind::StorageFull.into())
-            }
             None => {
+                ensure_room(file, chunk)?;
                 written += chunk.len();
                 if written.is_multiple_of(SYNC_BYTES) {
                     file.sync_data()?;
@@ -131,6 +136,16 @@ fn copy(local: &LocalVolume, to: &str) -> Result {
     });
     let _ = stop.thread_unblock();
     result
+}
+
+/// Checks the space for each chunk, because the size of a sparse image is not known in advance.
+fn ensure_room(file: impl AsFd, chunk: &[u8]) -> io::Result<()> {
+    if files::spare_bytes(file)? < chunk.len() as u64 {
+        return Err(Error::other(
+            "the image would leave too little free space; free some, or use another file system",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the size of the snapshot, or why the daemon does not send it.

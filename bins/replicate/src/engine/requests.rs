@@ -4,22 +4,24 @@ use super::{Engine, Promotion, ReplySender};
 use crate::control::{EngineReply, EngineRequest, runtime_file};
 use hotspare_backing::length;
 use hotspare_ipc::page::LeaseWatch;
-use hotspare_volume::Input;
+use hotspare_volume::geometry::SECTOR;
+use hotspare_volume::{Input, Op, Range, Request};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 impl Engine {
     fn start_backup(&mut self, answer: ReplySender<EngineReply>) -> std::io::Result<()> {
-        let snapshot = self
-            .disk
-            .begin_snapshot(&length::directory().join(format!("{}.snapshot", self.name)))?;
+        let (snapshot, reader) = self.disk.begin_snapshot()?;
+        let path = length::directory().join(format!("{}.snapshot", self.name));
         let socket = runtime_file(&self.name, "backup");
         let bytes = self.disk.backing().total;
         let send = move || {
             let result = UnixStream::connect(socket).and_then(|mut stream| {
+                let store = reader.open(&path)?;
                 let _ = answer.try_send(EngineReply::Sending { bytes });
-                snapshot.send(&mut stream)
+                store.send(&mut stream)
             });
+            drop(snapshot);
             if let Err(error) = result {
                 let _ = answer.try_send(EngineReply::refused(error));
             }
@@ -61,6 +63,13 @@ impl Engine {
             EngineRequest::Stall { seconds } => {
                 tracing::warn!("drill: suspending disk I/O for {seconds} s");
                 self.disk.stall(Duration::from_secs(*seconds));
+                // A failover needs a blocked request, and the service may be idle.
+                self.next += 1;
+                self.handle(Input::Request(Request {
+                    tag: self.next,
+                    op: Op::Read,
+                    range: Range { at: 0, len: SECTOR },
+                }));
                 let _ = answer.try_send(EngineReply::Stalled);
             }
             EngineRequest::Discard => {

@@ -4,7 +4,7 @@
 use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
 use crate::storage::saved::SavedVersions;
-use crate::storage::snapshot::Snapshot;
+use crate::storage::snapshot::{Snapshot, SnapshotReader};
 use crate::threads;
 use blake2::{Blake2s256, Digest};
 use hotspare_backing::backing::Backing;
@@ -101,13 +101,14 @@ impl Disk {
     }
 
     /// Begins a snapshot. Like a power failure, it may have any part of the writes that are in progress.
-    pub fn begin_snapshot(&mut self, path: &std::path::Path) -> io::Result<Arc<Snapshot>> {
+    pub fn begin_snapshot(&mut self) -> io::Result<(Arc<Snapshot>, SnapshotReader)> {
         if self.snapshot.strong_count() > 0 {
             return Err(io::Error::other("another backup is running"));
         }
-        let snapshot = Arc::new(Snapshot::create(self.backing.clone(), path)?);
+        let (snapshot, reader) = Snapshot::begin(self.backing.clone());
+        let snapshot = Arc::new(snapshot);
         self.snapshot = Arc::downgrade(&snapshot);
-        Ok(snapshot)
+        Ok((snapshot, reader))
     }
 
     /// Returns whether the backing supports discard.
