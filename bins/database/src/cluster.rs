@@ -4,10 +4,12 @@ use crate::error;
 use crate::unit::Unit;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::Reason;
+use hotspare_core::id::majority;
+use hotspare_core::takeover::VoteEvidence;
 use hotspare_daemon::{active_config, identity};
 use hotspare_ipc::replica::{ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord};
 use hotspare_ipc::status::links;
-use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, gate_files};
+use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, GroupStatus, gate_files};
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
 use hotspare_wire::{Key, PublicKey};
@@ -73,6 +75,7 @@ pub struct GroupClient {
     pub unit: Unit,
     pub strict: bool,
     pub lease: Duration,
+    pub disk_timeout: Duration,
     /// The addresses on which clients connect. Empty if the group has other units, which the addresses may be for.
     pub addresses: Vec<IpAddr>,
     pub adapter: String,
@@ -145,6 +148,7 @@ impl GroupClient {
             unit: Unit(replica.unit.clone()),
             strict: replica.strict,
             lease: group.timetable.lease,
+            disk_timeout: group.disk_timeout(),
             addresses: group
                 .addresses
                 .iter()
@@ -181,7 +185,7 @@ impl GroupClient {
         gate_is_open(&self.group)
     }
 
-    /// Returns whether another node is known to be in sync and ready to take over.
+    /// Returns whether another node is known to be in sync, and ready and allowed to take over.
     pub fn has_successor(&self) -> bool {
         let Ok(ControlReply::Status(status)) = call(&ControlRequest::Status) else {
             return false;
@@ -190,12 +194,7 @@ impl GroupClient {
             .groups
             .iter()
             .filter(|group| group.name == self.group)
-            .any(|group| {
-                group
-                    .candidates
-                    .iter()
-                    .any(|it| it.ready && it.name != self.me && group.copies.contains(&it.name))
-            })
+            .any(|group| has_successor(group, &self.me))
     }
 
     /// Reports the database as failed, which makes the group fail over.
@@ -208,6 +207,25 @@ impl GroupClient {
             .map(drop)
             .context(Exit::Unavailable, "cannot reach hotspare-leased")
     }
+}
+
+/// Returns whether a node other than `me` would take over. A stall of several nodes shows first in their voters.
+fn has_successor(group: &GroupStatus, me: &str) -> bool {
+    let mut standbys = group
+        .candidates
+        .iter()
+        .filter(|node| node.ready && node.name != me && group.copies.contains(&node.name));
+    !group.paused
+        && standbys.any(|standby| {
+            standby.evidence.as_ref().is_none_or(|evidence| {
+                let votes = evidence
+                    .votes
+                    .values()
+                    .filter(|vote| vote.counts(Duration::MAX));
+                evidence.vote(&standby.name) != VoteEvidence::Stalled
+                    && votes.count() >= majority(evidence.votes.len())
+            })
+        })
 }
 
 pub fn gate_is_open(group: &str) -> bool {
@@ -299,5 +317,46 @@ impl LeaseClient {
     pub fn call(&mut self, action: ReplicaAction) -> Result<ReplicaRecord> {
         self.with(|client| client.call(action))
             .context(Exit::Unavailable, "cannot reach hotspare-leased")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_core::takeover::Evidence;
+    use hotspare_ipc::CandidateSummary;
+
+    #[test]
+    fn a_pause_or_a_shared_stall_leaves_no_successor() {
+        use VoteEvidence::{Stalled, Unreachable};
+        let good = VoteEvidence::Written { ms: 1 };
+        for (paused, votes, expected) in [
+            (false, [Stalled, good, good], true),
+            (true, [Stalled, good, good], false),
+            (false, [good, Stalled, good], false),
+            (false, [Stalled, good, Unreachable], false),
+        ] {
+            let names = ["alpha", "beta", "witness"].map(String::from);
+            let standby = CandidateSummary {
+                name: "beta".into(),
+                ready: true,
+                evidence: Some(Evidence {
+                    votes: names.into_iter().zip(votes).collect(),
+                    fence: None,
+                }),
+                ..CandidateSummary::default()
+            };
+            let group = GroupStatus {
+                paused,
+                copies: vec!["alpha".into(), "beta".into()],
+                candidates: vec![standby],
+                ..GroupStatus::default()
+            };
+            assert_eq!(
+                has_successor(&group, "alpha"),
+                expected,
+                "{paused} {votes:?}"
+            );
+        }
     }
 }

@@ -34,6 +34,7 @@ struct Monitor<'a> {
     /// The earliest time for the next inspection, which applies while there are findings.
     reinspect_at: Instant,
     unusable_rounds: u32,
+    unusable_since: Instant,
     disk: DiskProbe,
 }
 
@@ -117,6 +118,7 @@ impl Monitor<'_> {
             inspect_at: Instant::now(),
             reinspect_at: Instant::now(),
             unusable_rounds: 0,
+            unusable_since: Instant::now(),
             disk: DiskProbe::default(),
         })
     }
@@ -125,6 +127,9 @@ impl Monitor<'_> {
         let cluster = self.cluster;
         let unit = &cluster.unit.0;
         let unusable_rounds = std::mem::take(&mut self.unusable_rounds);
+        if unusable_rounds == 0 {
+            self.unusable_since = Instant::now();
+        }
         let record = self.leased.call(ReplicaAction::Read)?;
         let full = self.find_full_disk();
         // The lease client reports a server that does not run, whose data directory may even be missing.
@@ -160,7 +165,10 @@ impl Monitor<'_> {
         };
 
         self.unusable_rounds = unusable_rounds + 1;
-        if record.primary && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX && cluster.has_successor()
+        if record.primary
+            && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX
+            && self.unusable_since.elapsed() >= cluster.disk_timeout
+            && cluster.has_successor()
         {
             say_error!("failing over: {problem}");
             cluster.give_up()?;

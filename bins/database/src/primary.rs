@@ -119,7 +119,7 @@ pub fn run(cluster: GroupClient) -> Result {
         if primary.ready && unit.state()? != "active" {
             primary.alive = Instant::now();
         }
-        if primary.alive.elapsed() > FAILURE_TIMEOUT {
+        if primary.alive.elapsed() > FAILURE_TIMEOUT.max(primary.cluster.disk_timeout) {
             // Stopping the only server helps nobody, but `hotspare setup` must learn that the first promotion has failed.
             if primary.record.stamp == 0 || primary.cluster.has_successor() {
                 return Err(failure);
@@ -220,7 +220,7 @@ impl Primary {
             // Every start is read-only (U1), so this is the server that was verified. A dump may have replaced its stamp.
             let is_verified = self.ready && seen.writable;
             if !recorded && self.adapter.drain()? && (is_verified || seen.has_stamp(&self.record)) {
-                if seen.writable && self.record.in_sync.len() > 1 {
+                if seen.writable {
                     self.ensure_writes_complete()?;
                 } else if self.ready && self.record.in_sync.len() > 1 {
                     self.ensure_room_after_restart()?;
