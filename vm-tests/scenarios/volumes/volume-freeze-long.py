@@ -23,7 +23,7 @@ with subtest("the standby is out"):
     protected(alpha, beta)
     beta.succeed("hotspare out")
     assert_writes_wait(8, alpha)
-    beta.succeed("hotspare in")
+    beta.succeed("hotspare back")
 
 with subtest("a takeover would need the frozen primary's vote"):
     protected(alpha, beta)
