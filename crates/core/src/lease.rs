@@ -200,6 +200,8 @@ pub struct Lease {
     failures: u32,
     /// Another node serves the group, as far as the daemon knows.
     is_served: bool,
+    /// A `check` or all `uplink` checks fail here, so clients are not served.
+    fails_checks: bool,
     pending: Option<PendingRequest>,
     expected: Option<Prestart>,
     /// The holder that last announced a handover to this node, and when.
@@ -279,6 +281,7 @@ impl Lease {
             suspension: suspension::Policy::default(),
             failures: 0,
             is_served: true,
+            fails_checks: false,
             pending: None,
             expected: None,
             called_by: None,

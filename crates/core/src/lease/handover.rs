@@ -383,12 +383,29 @@ impl Lease {
                 self.failures = 0; // it ran long enough to reset the backoff
             }
             self.back_off_after_failure();
-            let successor = self.best_peer();
+            let successor = self.least_faulty_peer();
             self.begin_ending(PendingStop {
                 why: StopReason::ServiceFailed,
                 successor,
                 asked_by: None,
             });
+        }
+    }
+
+    /// Returns the preferred ready peer that is not faulty, or else the first ready one of the faulty nodes.
+    fn least_faulty_peer(&self) -> Option<(NodeId, Incarnation)> {
+        let candidates = self.config.candidates.iter();
+        candidates
+            .filter(|node| !self.faulty.contains(node))
+            .chain(&self.faulty)
+            .find_map(|node| Some((*node, self.ready_peer(*node)?)))
+    }
+
+    /// Ends the backoff, because the service has been repaired here or has failed elsewhere too.
+    pub fn end_backoff(&mut self) {
+        if self.backoff.take().is_some() {
+            self.failures = 0;
+            self.next_hello = self.now;
         }
     }
 
@@ -459,7 +476,7 @@ impl Lease {
         let Phase::Held(held) = &self.phase else {
             return false;
         };
-        let settled = held.role_up && self.now.any_past(held.since.plus(self.config.hold_down));
+        let settled = held.role_up && self.now.any_past(held.since.plus(self.hold_down()));
         settled && !self.pause.on && held.ending.is_none() && !self.is_suspended()
     }
 
@@ -474,7 +491,7 @@ impl Lease {
         self.better = better;
     }
 
-    /// Names the nodes to which a working group must not return automatically.
+    /// Names the nodes to which a working group must not return automatically. A failed one tries them in this order.
     pub fn note_faulty(&mut self, nodes: Vec<NodeId>) {
         self.faulty = nodes;
     }

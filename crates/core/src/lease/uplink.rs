@@ -6,6 +6,7 @@ use super::{Event, Lease, Phase, StopReason};
 use crate::eligibility::EligibilityImpact;
 use crate::message::ToVoter;
 use crate::{NodeId, Timestamp};
+use std::time::Duration;
 
 impl Lease {
     /// Returns whether this node is at best a last resort.
@@ -21,6 +22,21 @@ impl Lease {
     /// Returns whether this node leaves a failover to an eligible peer.
     pub(super) fn defers_to_peer(&self) -> bool {
         self.is_impaired() && self.best_peer().is_some()
+    }
+
+    /// Records whether a `check` or all `uplink` checks fail on this node.
+    pub fn note_failing_checks(&mut self, fails_checks: bool) {
+        self.fails_checks = fails_checks;
+    }
+
+    /// Returns the hold-down time. A node whose checks fail waits only until they could have passed too, in case the
+    /// peer is merely the first to recover from a shared fault.
+    pub(super) fn hold_down(&self) -> Duration {
+        if self.fails_checks {
+            self.config.hold_down.min(self.config.uplink_lag)
+        } else {
+            self.config.hold_down
+        }
     }
 
     fn before_impairment_change(&mut self) {

@@ -226,8 +226,7 @@ impl Lease {
     /// as ready when its other groups fail over, which can make it look like the better place.
     pub(super) fn is_steady(&self, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|view| {
-            self.now
-                .any_past(view.ready_since.plus(self.config.hold_down))
+            self.now.any_past(view.ready_since.plus(self.hold_down()))
                 && self.now.longest_since(view.last_seen) <= self.config.timetable.lease / 2
         })
     }

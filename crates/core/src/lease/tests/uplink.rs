@@ -102,6 +102,33 @@ fn not_while_paused_and_not_before_both_have_settled() {
     assert_eq!(cluster.primary_node(), Some(A));
 }
 
+#[test]
+fn failing_checks_shorten_the_hold_down_to_one_round_of_checks() {
+    let mut cluster = led_by_a();
+    let set = |cluster: &mut VirtualCluster, node, passes: bool| {
+        cluster
+            .leases
+            .get_mut(&node)
+            .unwrap()
+            .note_failing_checks(!passes);
+        cluster.input(node, Input::Uplink(passes));
+    };
+    for (from, to) in [(A, B), (B, A), (A, B)] {
+        set(&mut cluster, to, true);
+        set(&mut cluster, from, false);
+        cluster.run(800);
+        assert_eq!(cluster.primary_node(), Some(to));
+    }
+
+    set(&mut cluster, B, false);
+    cluster.run(5000);
+    set(&mut cluster, A, true);
+    cluster.run(250);
+    set(&mut cluster, B, true);
+    cluster.run(5000);
+    assert_eq!(cluster.primary_node(), Some(B), "a shared fault has ended");
+}
+
 fn led_by_a() -> VirtualCluster {
     VirtualCluster::led_by_a()
 }
