@@ -106,7 +106,10 @@ fn evaluate(mount: &Mount) -> Option<Finding> {
         found.files_available(),
         found.files().saturating_sub(found.files_free()),
     );
-    fullness(place, space.into(), files)
+    Some(Finding {
+        lacks_space: true,
+        ..fullness(place, space.into(), files)?
+    })
 }
 
 /// Grades usage. `space` and `files` are the free and used bytes and inodes.

@@ -21,6 +21,8 @@ pub enum GroupEvent {
     Services(Vec<Service>),
     /// The services that make no progress, or why that is unknown.
     Scanned(Result<Scan, String>),
+    /// The mount point of the group that is full, if any.
+    FullMount(Option<String>),
     /// These units run outside the gate's control.
     Strays(Strays),
     /// The services whose stop commands have not finished.
@@ -105,6 +107,8 @@ pub struct StopState {
 pub struct NodeHealth {
     /// The worst critical finding; empty if there is none.
     pub problem: String,
+    /// Only the group's own storage is short of space, which it would be on any node.
+    pub is_shared: bool,
     /// Why the findings may be incomplete. This never moves a group.
     pub monitor: Option<Reason>,
     /// The start check has not finished since the boot.

@@ -11,11 +11,10 @@ mod fitness;
 pub mod footprint;
 mod gate_files;
 mod guard;
-mod peers;
+pub mod peers;
 mod pin;
 mod reachability;
 mod readiness;
-mod recovery;
 mod replica_owner;
 mod replica_unit;
 mod report;
@@ -29,7 +28,7 @@ mod suspension;
 mod triggers;
 
 pub use resources::RunningGroup;
-pub use status::add_forecasts;
+pub use status::{add_forecasts, is_peer_ready};
 
 use crate::control::{Caller, Client, invalid};
 use crate::events::GroupEvent;
@@ -38,6 +37,7 @@ use crate::messages::{MessageContext, may_retry};
 use crate::observers::connections::PeerConnections;
 use crate::observers::timers::TimerRuns;
 use crate::replicas::VolumeClients;
+use crate::services::recovery;
 use crate::services::supervisor::Supervisor;
 use gate_files::{file, is_stale, read_job, read_proof};
 use hotspare_config::{Config, Group, Node};
@@ -181,7 +181,7 @@ impl GroupDriver {
             eligibility: Default::default(),
             strays: strays::StrayTracker::new(group, resumed, running),
             starts: Default::default(),
-            recovery: recovery::FailureTracker::new(config),
+            recovery: recovery::FailureTracker::new(config, clock::now()),
             addresses: Default::default(),
             outages: reachability::OutageTracker::new(config, group, me),
             reported: report::ReportState::after(resumed),
@@ -298,8 +298,8 @@ impl GroupDriver {
             self.lease.is_claimed() || self.guard.is_attached() || self.requests.has_guard();
         self.coverage
             .update(&actions, self.lease.phase(), has_guard);
-        let wants_failover = self.replicas.is_stalled()
-            && (self.is_handing_over() || self.has_successor_since(None));
+        let wants_failover =
+            self.replicas.is_stalled() && (self.is_handing_over() || self.view().has_successor());
         self.replicas
             .prepare_failover(wants_failover, &mut self.lease);
         self.replicas.send_updates(config, &self.lease);
@@ -422,6 +422,7 @@ impl GroupDriver {
                 self.supervisor.set_services(services, Instant::now())
             }
             GroupEvent::Scanned(scan) => self.supervisor.set_scan(scan),
+            GroupEvent::FullMount(place) => self.supervisor.set_full_mount(place, Instant::now()),
             GroupEvent::Strays(found) => {
                 self.timers.track(&found.timers);
                 self.strays.record(found);
@@ -574,7 +575,7 @@ impl GroupDriver {
     }
 }
 
-fn lease_config(config: &Config, me: &Node, group: &Group) -> LeaseConfig {
+pub fn lease_config(config: &Config, me: &Node, group: &Group) -> LeaseConfig {
     LeaseConfig {
         me: me.id,
         candidates: group

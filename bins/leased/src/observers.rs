@@ -13,6 +13,7 @@ mod health;
 mod link_quality;
 mod restarts;
 mod services;
+mod space;
 pub mod stalls;
 mod standby;
 mod start_path;

@@ -35,6 +35,9 @@ pub struct Finding {
     /// The affected group, if only one is affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    /// The subject is a file system that is short of space or inodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_space: bool,
 }
 
 impl Finding {
@@ -45,6 +48,7 @@ impl Finding {
             text: text.into(),
             next: next.into(),
             group: None,
+            lacks_space: false,
         }
     }
 
@@ -126,6 +130,7 @@ fn read_start_check(group: &str, files: &[PathBuf]) -> Vec<Finding> {
             text: format!("cannot read {}: {error}", file.display()),
             next: "hotspare doctor".into(),
             group: Some(group.into()),
+            lacks_space: false,
         }]
     })
 }
@@ -168,6 +173,7 @@ mod tests {
             text: "full".into(),
             next: String::new(),
             group: group.map(str::to_owned),
+            lacks_space: false,
         };
         let found = [
             of(Grade::Bad, "/srv", Some("shop")),

@@ -84,6 +84,8 @@ pub enum RecoveryAction {
     Kill,
     /// Repeat its unfinished stop commands on a standby.
     FinishStop,
+    /// Clear the failed state of the group's units on a standby.
+    ResetFailed,
     /// Write its [`OpenSockets`], because clients wait on the Unix socket with this inode.
     ListSockets {
         wanted: u32,

@@ -44,6 +44,19 @@ pub struct CandidateReport {
     pub faulty_units: Vec<u32>,
     /// The hashed names of the primary's services that listen on a port.
     pub server_units: Vec<u32>,
+    /// `None` from releases up to 0.6.0.
+    pub recovery: Option<RecoveryReport>,
+}
+
+/// What the candidates need to know to take turns at a failing service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecoveryReport {
+    /// The sender is a primary that waits for a standby to end its backoff.
+    pub seeks_successor: bool,
+    /// The epoch in which the sender gave up the group, or zero.
+    pub left_in: u64,
+    /// Those of its faulty units that failed in a fresh start.
+    pub failed_starts: Vec<u32>,
 }
 
 impl CandidateReport {
@@ -97,7 +110,12 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
 
     let lists = [&report.faulty_units, &report.server_units];
     let hashes: usize = lists.map(|it| it.len().min(HASHES_MAX)).iter().sum();
-    let reserved = 3 + size_of::<u64>() + hashes * size_of::<u32>();
+    let recovery = report
+        .recovery
+        .as_ref()
+        .map(encode_recovery)
+        .unwrap_or_default();
+    let reserved = 3 + size_of::<u64>() + hashes * size_of::<u32>() + recovery.len();
     write_reasons(body, &reasons, tail.0.len() + 1 + reserved);
     body.0.extend(tail.0);
     if report.evidence.is_some() {
@@ -105,17 +123,38 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
         body.bool(report.has_managed_data);
         report.settings.iter().for_each(|digest| body.u64(*digest));
 
-        for list in lists
-            .iter()
-            .filter(|_| hashes > 0 && report.settings.is_some())
-        {
-            if let Some(room) = BODY_MAX.checked_sub(body.0.len() + 1) {
-                let units = list.iter().take(HASHES_MAX.min(room / size_of::<u32>()));
-                body.u8(u8::try_from(units.len()).expect("bounded"));
-                body.0.extend(units.flat_map(|unit| unit.to_be_bytes()));
+        if report.settings.is_some() && hashes + recovery.len() > 0 {
+            for list in lists {
+                write_hashes(body, list);
+            }
+            if body.0.len() + recovery.len() <= BODY_MAX {
+                body.0.extend(recovery);
             }
         }
     }
+}
+
+fn encode_recovery(recovery: &RecoveryReport) -> Vec<u8> {
+    let mut bytes = Writer(Vec::new());
+    bytes.bool(recovery.seeks_successor);
+    bytes.u64(recovery.left_in);
+    write_hashes(&mut bytes, &recovery.failed_starts);
+    bytes.0
+}
+
+/// Writes as many hashes as fit.
+fn write_hashes(body: &mut Writer, list: &[u32]) {
+    if let Some(room) = BODY_MAX.checked_sub(body.0.len() + 1) {
+        let units = list.iter().take(HASHES_MAX.min(room / size_of::<u32>()));
+        body.u8(u8::try_from(units.len()).expect("bounded"));
+        body.0.extend(units.flat_map(|unit| unit.to_be_bytes()));
+    }
+}
+
+fn read_hashes(r: &mut Reader) -> Result<Vec<u32>, Malformed> {
+    (0..r.u8()?)
+        .map(|_| r.take().map(u32::from_be_bytes))
+        .collect()
 }
 
 /// Writes a list of reasons, and truncates their texts so that `reserved` more bytes fit.
@@ -153,10 +192,15 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
     }
     for list in [&mut report.faulty_units, &mut report.server_units] {
         if !r.0.is_empty() {
-            for _ in 0..r.u8()? {
-                list.push(u32::from_be_bytes(r.take()?));
-            }
+            *list = read_hashes(r)?;
         }
+    }
+    if !r.0.is_empty() {
+        report.recovery = Some(RecoveryReport {
+            seeks_successor: r.bool()?,
+            left_in: r.u64()?,
+            failed_starts: read_hashes(r)?,
+        });
     }
     Ok(report)
 }
@@ -199,6 +243,11 @@ mod tests {
             has_managed_data: count > 0,
             faulty_units: (0..count.into()).collect(),
             server_units: (1..count.into()).collect(),
+            recovery: (count > 0).then(|| RecoveryReport {
+                seeks_successor: true,
+                left_in: 5,
+                failed_starts: (2..count.into()).collect(),
+            }),
             primary: true,
             serving: false,
             stopping: Some(text.into()),

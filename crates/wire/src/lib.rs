@@ -32,7 +32,7 @@ pub mod session;
 pub mod start;
 pub mod stream;
 
-pub use candidate::CandidateReport;
+pub use candidate::{CandidateReport, RecoveryReport};
 pub use codec::{Frame, FrameBody, Heartbeat, decode, decode_beat, encode_beat};
 pub use connections::{Connection, ConnectionRange};
 pub use hotspare_core::bytes::Malformed;

@@ -42,6 +42,8 @@ with subtest("the service hangs: the probe notices, the other node leads, and th
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
 
 with subtest("a probe fails on the last candidate, which restarts the service in place"):
+    alpha.succeed("systemctl stop cluster-standby.target")
+    beta.wait_until_succeeds("hotspare status --json | grep not-standby")
     pid = beta.get_unit_property("nginx.service", "MainPID")
     beta.succeed("touch /run/sick")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT

@@ -1,4 +1,4 @@
-# What succeeds on a plain machine also succeeds in a cluster, with at most one move. SITUATIONS="migrate apt" selects some.
+# What succeeds on a plain machine also succeeds in a cluster, and healthy units move at most once. SITUATIONS="migrate apt" selects some.
 # lab-packages: openssh-server gunicorn haproxy php-fpm dnsmasq-base bind9-host podman crun netavark busybox-static
 # lab-slow: yes
 import os
@@ -85,8 +85,8 @@ SITUATIONS = [
     Situation("overdue", gunicorn(settings="TimeoutStartSec=15"), f"{RESTART}; serves 140", PROBE, everywhere=on_start("sleep 80"), moves=1),
     Situation("backend", gunicorn(), "sleep 40; get 'other?60'", PROBE, everywhere=flag("error", 900), moves=1, afterwards=STAYS),
     Situation("minor", gunicorn() | {"-job": BREAKS}, f"{RESTART}-job; sleep 40; get '?70'", everywhere="touch /run/@NAME.broken", moves=1, afterwards=STAYS),
-    Situation("release", gunicorn(), f"{RESTART}; sleep 100", everywhere=on_start("sleep 1; exit 1"), moves=1,
-              afterwards=f"{STAYS}; journalctl -u hotspare-leased | awk '/@NAME: service restored/ {{ exit 1 }}'"),
+    Situation("release", gunicorn(), f"{RESTART}; sleep 100", everywhere=on_start("sleep 1; exit 1"), moves=3, keeps_moving=True,
+              afterwards=f"explains() {{ {STAYS}; }}; within 20 explains; journalctl -u hotspare-leased | awk '/@NAME: service restored/ {{ exit 1 }}'"),
     Situation("php", PHP | nginx(FASTCGI), "systemctl kill -s STOP @NAME; serves 45", file=POOL, moves=1, needs_failover=True),
     Situation("apt", {"": DATABASE, "-job": f"{WORKER}\nRestart=always\nRestartSec=15", "-once": WORKER}, UPGRADE, ready="true",
               afterwards="systemctl is-active @NAME-once"),

@@ -102,7 +102,7 @@ impl Daemon {
         self.groups
             .values_mut()
             .for_each(|run| run.notice_gate(stamp));
-        self.poll_all(out, GroupDriver::supervise);
+        self.poll_all(out, |run, _, _| run.supervise());
         for group in Vec::from_iter(self.groups.keys().copied()) {
             self.groups
                 .get_mut(&group)
@@ -135,7 +135,7 @@ impl Daemon {
         self.poll_all(out, |run, config, me| {
             run.overdue(stamp)
                 .or_else(|| run.fail_over_for_addresses())
-                .or_else(|| run.recover(config, me, stamp))
+                .or_else(|| run.recover(config, me))
         });
         self.publish();
         let primary = self.groups.values().filter(|run| run.is_stable_primary());

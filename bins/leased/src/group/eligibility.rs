@@ -171,7 +171,7 @@ impl GroupDriver {
 
         let health = self.fitness.health();
         if !health.problem.is_empty() {
-            let effect = if self.config.health_moves {
+            let effect = if self.fitness.moves_for_health() {
                 LastResort
             } else {
                 Warning
@@ -204,7 +204,7 @@ impl GroupDriver {
         }
 
         reasons.extend(health.monitor.clone());
-        reasons.extend(self.failure_reason());
+        reasons.extend(self.recovery.outlook(&self.supervisor, &self.view()));
         reasons.extend(self.pin_reason(me));
         reasons.extend(self.eligibility.margins.warning());
         reasons.extend(self.footprint.reasons());
@@ -327,11 +327,12 @@ impl GroupDriver {
         self.peers
             .expire(now, REPORT_LIFETIME + self.config.timetable.lease);
         self.eligibility.margins.expire(now);
-        self.lease.note_served(
-            self.peers
-                .primary()
-                .is_some_and(|peer| peer.is_serving() && !peer.reports(Cause::NotServing)),
-        );
+        self.lease.note_served(self.peers.is_served());
+
+        let mut checks = self.eligibility.checks.values();
+        let fails_checks = checks.any(|(_, failure)| failure.is_some());
+        self.lease
+            .note_failing_checks(fails_checks || self.fitness.all_probes_fail());
 
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
@@ -588,6 +589,8 @@ impl GroupDriver {
             .eligibility
             .evidence
             .poll_fence(config, &self.config, me, now);
+        let (faulty_units, recovery) =
+            crate::services::recovery::report(&self.supervisor, &self.view());
         let report = CandidateReport {
             config: config.digest,
             settings: Some(config.settings),
@@ -599,7 +602,8 @@ impl GroupDriver {
             has_managed_data: self.replica_unit.has_managed_data()
                 || self.replicas.may_have_data(&self.config),
             uids: self.eligibility.accounts.in_use.clone(),
-            faulty_units: self.recovery.faulty_units(),
+            faulty_units,
+            recovery: Some(recovery),
             server_units: self.supervisor.server_units(),
             reasons: self.reasons(&status, me),
         };

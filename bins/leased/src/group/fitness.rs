@@ -47,11 +47,15 @@ impl Fitness {
 
     fn evaluate(&mut self) -> Input {
         let reaches = self.no_carrier.is_empty() && !self.all_probes_fail();
-        let fit = self.health.problem.is_empty() || !self.health_moves;
+        let fit = self.health.problem.is_empty() || !self.moves_for_health();
         if !reaches || !fit {
             self.only_unhealthy = reaches;
         }
         Input::Uplink(reaches && fit)
+    }
+
+    pub fn moves_for_health(&self) -> bool {
+        self.health_moves && !self.health.is_shared
     }
 
     pub fn all_probes_fail(&self) -> bool {
@@ -104,6 +108,11 @@ mod tests {
             ..NodeHealth::default()
         };
         assert!(is_fit(Fitness::new(false).set_health(bad.clone())));
+        let shared = NodeHealth {
+            is_shared: true,
+            ..bad.clone()
+        };
+        assert!(is_fit(Fitness::new(true).set_health(shared)));
 
         let mut node = Fitness::new(true);
         assert!(!is_fit(node.set_health(bad)));

@@ -1,5 +1,6 @@
 //! The latest report of each other candidate.
 
+use crate::services::attempts::Attempt;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_wire::CandidateReport;
@@ -18,6 +19,17 @@ impl Peer {
             .reasons
             .iter()
             .any(|reason| reason.cause == cause)
+    }
+
+    pub fn is_healthy(&self) -> bool {
+        self.is_serving() && !self.reports(Cause::NotServing) && !self.reports(Cause::ServiceFault)
+    }
+
+    pub fn seeks_successor(&self) -> bool {
+        self.report
+            .recovery
+            .as_ref()
+            .is_some_and(|it| it.seeks_successor)
     }
 
     pub fn is_serving(&self) -> bool {
@@ -61,6 +73,24 @@ impl PeerReports {
             .values()
             .filter(|peer| peer.report.primary)
             .max_by_key(|peer| peer.received.boot)
+    }
+
+    pub fn is_served(&self) -> bool {
+        self.primary()
+            .is_some_and(|peer| peer.is_serving() && !peer.reports(Cause::NotServing))
+    }
+
+    /// Returns why `node` has given up the group. An older release names no failed start, so it gets another try.
+    pub fn attempt(&self, node: NodeId) -> Attempt {
+        let Some(report) = self.get(node).filter(|it| !it.faulty_units.is_empty()) else {
+            return Attempt::default();
+        };
+        let recovery = report.recovery.clone().unwrap_or_default();
+        Attempt {
+            epoch: recovery.left_in.max(1),
+            faulty_units: report.faulty_units.clone(),
+            failed_starts: recovery.failed_starts,
+        }
     }
 
     /// Returns the nodes that have given up the group because of a faulty unit.

@@ -266,7 +266,7 @@ impl GroupDriver {
 }
 
 /// Returns whether the peer reports itself ready and its replica is still in sync.
-pub(super) fn is_peer_ready(status: &Status, peer: &PeerStatus) -> bool {
+pub fn is_peer_ready(status: &Status, peer: &PeerStatus) -> bool {
     let copies = status.data.and_then(|data| data.copies);
     peer.ready && copies.is_none_or(|copies| copies.is_in_sync(peer.node))
 }

@@ -1,57 +1,93 @@
-//! Connects the supervisor of the group's services to the lease.
+//! Connects the supervision of the group's services to the clocks, the gate and the journal.
 
 use super::GroupDriver;
-use crate::services::supervisor::{Decision, Holding};
+use crate::services::recovery::{FailureTracker, View};
+use crate::services::supervisor::Supervisor;
 use hotspare_config::{Config, Node};
-use hotspare_core::lease::{Input, PhaseName};
+use hotspare_core::lease::{Event, Input};
 use hotspare_daemon::clock;
+use hotspare_ipc::strays::Recovery;
 use std::time::Instant;
 
 impl GroupDriver {
-    /// Returns the input that gives up the role for a failed service, or that publishes a changed finding.
-    pub fn supervise(&mut self, config: &Config, me: &Node) -> Option<Input> {
-        let now = Instant::now();
+    /// Returns the input that gives up the role for a failed service, or that publishes a change.
+    pub fn supervise(&mut self) -> Option<Input> {
         let reported = self.supervisor.reasons().to_vec();
-        self.lease.note_faulty(self.peers.faulty_nodes());
-        if let Some(primary) = self.peers.primary() {
-            self.supervisor.expect_servers(&primary.report.server_units);
-        }
-        if self.lease.is_suspended() {
-            self.supervisor.forget_crashes(); // the gate fails every start in a frozen slice
-        }
-        let decision = self.supervisor.poll(self.holding(), now);
+        let input =
+            self.decide(|recovery, supervisor, view, _| recovery.supervise(supervisor, view));
         self.starts
-            .set_down(self.supervisor.is_down(now), clock::now());
-
-        let input = match decision {
-            // A manual pair must first hear from its standby again.
-            Some(Decision::Move(what)) if config.is_manual_pair() => self.give_up(what),
-            Some(Decision::Move(what)) => {
-                self.record_failure(what);
-                self.hand_over()
-            }
-            Some(Decision::NoSuccessor(what)) => {
-                self.log_no_successor(config, me, what);
-                None
-            }
-            Some(Decision::Failed(what)) if !self.recovery.is_pending(&what) => self.give_up(what),
-            _ => None,
-        };
+            .set_down(self.supervisor.is_down(Instant::now()), clock::now());
         input.or((reported != self.supervisor.reasons()).then_some(Input::Tick))
     }
 
-    pub(super) fn holding(&self) -> Option<Holding> {
-        if self.config.is_lock()
-            || !matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding)
-        {
-            return None;
+    /// Records that `what` failed permanently.
+    pub fn give_up(&mut self, what: String) -> Option<Input> {
+        self.decide(|recovery, supervisor, view, _| recovery.fail(what, supervisor, view))
+    }
+
+    /// Hands a pending failure to a successor, or orders the restart when it is due.
+    pub fn recover(&mut self, config: &Config, me: &Node) -> Option<Input> {
+        let input = self.decide(|recovery, supervisor, view, strays| {
+            recovery.recover(supervisor, view, |unit| strays.is_inactive(unit))
+        });
+        if std::mem::take(&mut self.recovery.effects.has_no_successor) {
+            let epoch = self.lease.status().epoch;
+            self.log(config, me, Event::NoSuccessor { epoch });
         }
-        Some(Holding {
-            epoch: self.lease_term?.value.epoch,
-            is_stopping: self.is_handing_over(),
-            is_paused: self.leaves_failures_to_operator() || self.lease.is_suspended(),
-            has_successor: self.has_successor_since(None),
-            suspects: self.peers.faulty_units(),
-        })
+        input
+    }
+
+    fn decide(
+        &mut self,
+        step: impl FnOnce(&mut FailureTracker, &mut Supervisor, &View, &super::strays::StrayTracker),
+    ) -> Option<Input> {
+        let now = clock::now();
+        let instant = Instant::now();
+        let view = View {
+            group: &self.config,
+            lease: &self.lease,
+            peers: &self.peers,
+            is_gate_gone: self.gate_gone().is_some(),
+            now,
+            instant,
+        };
+        step(
+            &mut self.recovery,
+            &mut self.supervisor,
+            &view,
+            &self.strays,
+        );
+        self.recovery.advise(
+            &mut self.supervisor,
+            &mut self.lease,
+            &self.peers,
+            now,
+            instant,
+        );
+
+        if std::mem::take(&mut self.recovery.effects.has_failed) {
+            self.starts.has_failed(self.recovery.last_failure(), now);
+        }
+        std::mem::take(&mut self.recovery.effects.gives_up).then_some(Input::GiveUp)
+    }
+
+    pub(super) fn view(&self) -> View<'_> {
+        View {
+            group: &self.config,
+            lease: &self.lease,
+            peers: &self.peers,
+            is_gate_gone: self.gate_gone().is_some(),
+            now: clock::now(),
+            instant: Instant::now(),
+        }
+    }
+
+    /// Returns the requests for hotspare-strays.service.
+    pub fn restart_requests(&self) -> impl Iterator<Item = Recovery> {
+        self.recovery
+            .revivals(&self.config)
+            .filter(|request| self.strays.transition(&request.unit).is_none())
+            .chain(self.eligibility.incomplete_stops.retries.clone())
+            .chain(self.recovery.reset_request(&self.config, clock::now()))
     }
 }

@@ -3,6 +3,7 @@
 use super::{Outcome, Watched};
 use crate::directory_watch::DirectoryWatch;
 use crate::events::{GroupEvent, NodeHealth};
+use hotspare_config::Group;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_ipc::health::{
     Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
@@ -73,6 +74,19 @@ impl MonitorFile<'_> {
         }
     }
 
+    /// Returns whether all critical findings are about the space on storage that moves with the group.
+    fn is_shared(&self, group: &Group) -> bool {
+        let (shared, local): (Vec<_>, Vec<_>) =
+            self.findings
+                .iter()
+                .flatten()
+                .cloned()
+                .partition(|finding| {
+                    finding.lacks_space && group.mounts().any(|it| it.mount_point == finding.what)
+                });
+        !bad_for(&group.name, &shared).is_empty() && bad_for(&group.name, &local).is_empty()
+    }
+
     /// Returns the health for `group`. The start check is read directly, because the monitor passes it on late.
     fn health(
         &self,
@@ -111,7 +125,7 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
         let has_changed = results.has_changed(&[paths::GATES, paths::GATE_STATE]);
         for (group, last) in groups.iter().zip(&mut reported) {
             let name = &group.config.name;
-            let health = if has_changed || last.is_unchecked || last.start_problem.is_some() {
+            let mut health = if has_changed || last.is_unchecked || last.start_problem.is_some() {
                 // The check writes its marker after its findings, so they are read in the opposite order.
                 NodeHealth {
                     is_unchecked: !is_checked(name),
@@ -122,6 +136,7 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
                 file.health(name, now, |_| Vec::new())
             };
 
+            health.is_shared = file.is_shared(&group.config);
             if *last != health {
                 last.clone_from(&health);
                 group.report(GroupEvent::Health(health)).await?;

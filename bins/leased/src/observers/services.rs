@@ -1,6 +1,7 @@
 //! Follows the services on which a group depends. It reads every signal, because a restart can follow a crash sooner
 //! than a query could.
 
+use super::space::SpaceCheck;
 use super::subscription::{Change, Manager, Subscription};
 use super::{Outcome, Watched, WatchedGroup};
 use crate::events::GroupEvent;
@@ -22,6 +23,8 @@ use zbus::{OwnedVariant, Proxy};
 pub const UNIT_INTERFACE: &str = "org.freedesktop.systemd1.Unit";
 /// The time to begin serving for an active unit whose start command has no timeout.
 const UNLIMITED_START: Duration = Duration::from_secs(300);
+/// How often the primary checks whether the group's storage is full.
+const SPACE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub type PropertiesChanged = (String, HashMap<String, OwnedVariant>, Vec<String>);
 
@@ -62,7 +65,7 @@ fn is_described(key: &str) -> bool {
     const KEYS: &str = "ExecMainPID ExecMainStatus Id InvocationID MainPID NotifyAccess \
         RemainAfterExit RestartForceExitStatus Result RuntimeMaxUSec Slice SubState \
         TimeoutStartUSec TriggeredBy Type BindsTo NRestarts OnFailure PartOf Requires \
-        StatusErrno StatusText";
+        StatusErrno StatusText Wants";
     key.ends_with("TimestampMonotonic") || KEYS.split(' ').any(|it| it == key)
 }
 
@@ -122,6 +125,9 @@ fn describe(properties: &Unit, before: &Service) -> Service {
         sockets: before.sockets.clone(),
         is_listed: before.is_listed,
         is_known_server: false,
+        started: instant(last.began),
+        requested: instant(properties.value("ConditionTimestampMonotonic")),
+        wants: properties.list(&["Wants"]),
         entered: instant(last.entered),
         left: instant(last.left),
         reloaded: instant(changed).filter(|_| phase == Phase::Running && changed > last.entered),
@@ -238,6 +244,8 @@ async fn follow_service(
 /// Reports the group's services after each change, until the connection closes.
 pub async fn observe(manager: Manager, group: Watched) -> Outcome {
     let mut subscription = Subscription::new(&manager).await?;
+    let has_mounts = group.config.mounts().next().is_some();
+    let mut space = SpaceCheck::default();
     loop {
         let mut services = find_services(&manager, &group).await?;
         let (sender, mut states) = unbounded_channel();
@@ -252,8 +260,15 @@ pub async fn observe(manager: Manager, group: Watched) -> Outcome {
 
         loop {
             group.report(GroupEvent::Services(services.clone())).await?;
+            let is_running = services.iter().any(Service::is_active);
             tokio::select! {
+                () = super::next_poll(SPACE_INTERVAL), if has_mounts && is_running => {
+                    group.report(GroupEvent::FullMount(space.find_full(&group.config).await)).await?;
+                }
                 Some(new) = states.recv() => {
+                    if has_mounts && (new.crash.is_some() || new.failure.is_some() || new.error.is_some()) {
+                        group.report(GroupEvent::FullMount(space.find_full(&group.config).await)).await?;
+                    }
                     services.iter_mut().filter(|old| old.unit == new.unit).for_each(|old| old.clone_from(&new));
                 }
                 Some(ended) = followers.join_next() => return ended.unwrap_or(Ok(())),

@@ -162,8 +162,7 @@ impl ScannedGroup {
         } = self.request.borrow_and_update().clone();
         // Containers and guests run in scopes beside the oneshot that started them, which is taken to be the last one.
         let launcher = services.iter().find(|service| service.remains_active);
-        let mut stalls = Vec::new();
-        let mut servers = Vec::new();
+        let mut scan = Scan::default();
 
         for service in &services {
             let listeners = listeners.as_ref()?;
@@ -204,18 +203,15 @@ impl ScannedGroup {
             if service.remains_active && !sample.ports.is_empty() && !is_recorded() {
                 let _ = std::fs::write(server_record(service), &service.invocation); // the start check reports a full /run
             }
-            stalls.extend(scanned.progress.update(service, sample, now));
-            if scanned.progress.has_listened() {
-                servers.push(service.invocation.clone());
-            }
-            stalls.extend(
+            scanned.progress.scan(service, sample, now, &mut scan);
+            scan.stalls.extend(
                 scanned
                     .sockets
                     .wanted
                     .map(|inode| Stall::new(service, Symptom::UnknownSocket(inode), now)),
             );
         }
-        Ok(Scan { stalls, servers })
+        Ok(scan)
     }
 }
 

@@ -1,11 +1,14 @@
 //! Derives the faults of a group from the states of its services, probes and sockets.
 
+use super::attempts::unit_hash;
 use super::crashes::Crashes;
-use super::policy::Fault;
+use super::excuses::Onset;
+use super::policy::{Activity, Fault, Others};
+use super::probes::WatchedProbe;
 use super::progress::SCAN_INTERVAL;
+use super::rules::Rule;
 use super::state::{Phase, Service, Stall, Symptom};
 use hotspare_address::queues::Port;
-use hotspare_config::{Probe, ProbeKind};
 use hotspare_core::eligibility::{Cause, Reason};
 use nix::errno::Errno;
 use std::collections::BTreeMap;
@@ -22,6 +25,7 @@ pub struct Finding {
     pub unit: String,
     /// `None` if it is only reported.
     pub fault: Option<Fault>,
+    pub began: Instant,
     /// The last progress.
     pub since: Instant,
     /// `None` if it is too early to report.
@@ -30,44 +34,19 @@ pub struct Finding {
     pub is_signal: bool,
 }
 
-pub struct WatchedProbe {
-    pub unit: String,
-    pub config: Probe,
-    pub state: Service,
-    /// When it began to fail, or to start.
-    pub failing_since: Option<Instant>,
-    /// The last error since then, which a new run has not repeated yet.
-    pub last_error: Option<(Errno, String)>,
+impl Finding {
+    pub fn onset(&self) -> Onset<'_> {
+        Onset {
+            unit: &self.unit,
+            at: self.began,
+            is_signal: self.is_signal,
+        }
+    }
 }
 
-impl WatchedProbe {
-    /// Returns the time after which a result comes from a new check.
-    pub fn round(&self) -> Duration {
-        self.config.interval.max(self.config.timeout) + self.config.timeout
-    }
-
-    /// Returns the time by which a probe that is down now was certainly still passing.
-    fn last_pass(&self) -> Option<Instant> {
-        let Probe {
-            interval,
-            timeout,
-            fall,
-            ..
-        } = self.config;
-        let detection = interval.max(timeout) * fall + timeout;
-        let before_fall = self.state.left.and_then(|at| at.checked_sub(detection));
-        before_fall.max(self.state.entered)
-    }
-
-    /// Returns when it last showed progress. The kernel completes a TCP handshake even for a hung server.
-    fn progressed(&self, now: Instant) -> Option<Instant> {
-        let at = if self.state.is_active() {
-            Some(self.failing_since.unwrap_or(now))
-        } else {
-            self.last_pass()
-        };
-        at.filter(|_| !matches!(self.config.kind, ProbeKind::Tcp(_)))
-    }
+/// Returns whether an event has happened, and if the `other` has too, later than that.
+pub fn is_after(event: Option<Instant>, other: Option<Instant>) -> bool {
+    event.is_some_and(|at| other.is_none_or(|other| at > other))
 }
 
 #[derive(Default)]
@@ -80,6 +59,10 @@ pub struct Evidence {
     pub crashes: BTreeMap<String, Crashes>,
     /// The start of the lease term, unless that was before this daemon started.
     pub began: Option<Instant>,
+    /// Since when this daemon has seen the lease term.
+    pub watched_since: Option<Instant>,
+    /// The ports on which each unit has last listened.
+    pub ports: BTreeMap<String, Vec<Port>>,
 }
 
 impl Evidence {
@@ -99,54 +82,113 @@ impl Evidence {
         })
     }
 
+    pub fn stalls_of(&self, service: &Service) -> impl Iterator<Item = &Stall> {
+        self.stalls
+            .iter()
+            .filter(|stall| stall.unit == service.unit && stall.invocation == service.invocation)
+    }
+
+    fn shows(&self, service: &Service, symptom: Symptom) -> bool {
+        self.stalls_of(service).any(|it| it.symptom == symptom)
+    }
+
+    /// Returns the service that listens on the probe's port, or else the group's only server.
+    pub fn target(&self, probe: &WatchedProbe) -> Option<&Service> {
+        let listens = |ports: &[Port]| probe.port.is_some_and(|it| ports.contains(&Port::Tcp(it)));
+        if let Some((unit, _)) = self.ports.iter().find(|(_, ports)| listens(ports)) {
+            self.service(unit)
+        } else if self.ports.len() == 1 {
+            self.service(self.ports.keys().next()?)
+        } else if self.services.len() == 1 {
+            self.services.first()
+        } else {
+            None
+        }
+    }
+
+    fn answers(&self, service: &Service, probe: &WatchedProbe) -> bool {
+        self.target(probe).is_some_and(|it| it.unit == service.unit)
+    }
+
     pub fn findings(&self, now: Instant) -> Vec<Finding> {
         let stalls = self
             .stalls()
             .filter_map(|(service, stall)| self.rate_stall(service, stall, now));
-        let crashes = self.crashes.iter().filter(|(_, it)| it.are_recent(now));
-        let crashes = crashes.map(|(unit, crashes)| Finding {
-            unit: unit.clone(),
-            // A service that has been repaired while it could not move stays.
-            fault: (crashes.is_loop() && now - crashes.last < SCAN_INTERVAL)
-                .then_some(Fault::CrashLoop),
-            since: crashes.last,
-            reason: Some(Reason::new(Cause::ServiceFault, crashes.describe(unit))),
-            is_signal: crashes.result == "signal",
-        });
+        let crashes = self
+            .services
+            .iter()
+            .filter_map(|it| self.rate_crashes(it, now));
         let probes = self.probes.iter().filter_map(|it| self.rate_probe(it, now));
         stalls.chain(crashes).chain(probes).collect()
     }
 
+    fn rate_crashes(&self, service: &Service, now: Instant) -> Option<Finding> {
+        let crashes = self.crashes.get(&service.unit)?;
+        if !crashes.are_recent(now) {
+            return None;
+        }
+        // A service that has been repaired while it could not move stays.
+        let is_down = service.crash.is_some() || now - crashes.last < SCAN_INTERVAL;
+        Some(Finding {
+            unit: service.unit.clone(),
+            fault: (crashes.is_loop() && is_down).then_some(Fault::CrashLoop),
+            began: crashes.began,
+            since: crashes.last,
+            reason: Some(Reason::new(
+                Cause::ServiceFault,
+                crashes.describe(&service.unit),
+            )),
+            is_signal: crashes.result == "signal",
+        })
+    }
+
+    /// Returns when the service last passed a probe.
+    fn last_probed(&self, service: &Service, now: Instant) -> Option<Instant> {
+        let is_own = |probe: &&WatchedProbe| {
+            self.answers(service, probe) || !Rule::ProbeVouchesForItsUnit.applies()
+        };
+        let probes = self.probes.iter().filter(is_own);
+        probes.filter_map(|it| it.progressed(now)).max()
+    }
+
     fn rate_stall(&self, service: &Service, stall: &Stall, now: Instant) -> Option<Finding> {
-        let timeout = service.start_timeout;
-        let has_died = matches!(stall.symptom, Symptom::Died { .. });
-        let is_signal = matches!(stall.symptom, Symptom::Suspended(_));
-        let probes = self.probes.iter().filter(|_| !has_died && !is_signal);
-        let probed = probes.filter_map(|it| it.progressed(now)).max();
+        let text = stall.describe()?;
+        let (probed, delay) = match stall.symptom {
+            Symptom::Died { .. } => (None, SCAN_INTERVAL),
+            Symptom::Suspended(_) => (None, REPORT_AFTER),
+            _ => (self.last_probed(service, now), REPORT_AFTER),
+        };
+        let activity = if self.shows(service, Symptom::Computing) {
+            Activity::Working
+        } else {
+            Activity::Idle
+        };
+        let starting = Fault::Starting {
+            timeout: service.start_timeout,
+            activity,
+        };
 
         let (fault, cause) = match stall.symptom {
-            Symptom::Died { was_server: true } => (Some(Fault::Died), Cause::NotServing),
+            Symptom::Died { was_server: true } if self.fails_over_on_hang => {
+                (Some(Fault::Died), Cause::NotServing)
+            }
+            Symptom::Died { was_server: true } => (None, Cause::NotServing),
             _ if !self.fails_over_on_hang => (None, Cause::Notice),
             Symptom::Suspended(_) => (Some(Fault::Hung), Cause::NotServing),
             Symptom::Busy(Port::Udp(_)) => (None, Cause::Notice),
             _ if probed == Some(now) => (None, Cause::ServiceFault),
             Symptom::Hung(_) => (Some(Fault::Hung), Cause::NotServing),
             Symptom::Busy(_) => (Some(Fault::Busy), Cause::ServiceFault),
-            Symptom::Starting(Some(_)) => (Some(Fault::Starting { timeout }), Cause::ServiceFault),
+            Symptom::Starting(Some(_)) => (Some(starting), Cause::ServiceFault),
             _ => (None, Cause::ServiceFault),
-        };
-
-        let delay = if has_died {
-            SCAN_INTERVAL
-        } else {
-            REPORT_AFTER
         };
         Some(Finding {
             unit: stall.unit.clone(),
-            fault: fault.filter(|_| self.fails_over_on_hang),
+            fault,
+            began: stall.since,
             since: probed.map_or(stall.progressed, |at| at.max(stall.progressed)),
-            reason: (now - stall.since >= delay).then_some(Reason::new(cause, stall.describe()?)),
-            is_signal,
+            reason: (now - stall.since >= delay).then(|| Reason::new(cause, text)),
+            is_signal: matches!(stall.symptom, Symptom::Suspended(_)),
         })
     }
 
@@ -158,45 +200,94 @@ impl Evidence {
             state,
             ..
         } = probe;
-        let failing_since = probe.failing_since.filter(|_| !state.is_active())?;
-        let (errno, why) = probe
-            .last_error
-            .clone()
-            .unwrap_or((Errno::EPROTO, "no result yet".into()));
+        let began = probe.failing_since?;
+        if state.is_active() {
+            return None;
+        }
 
-        let is_late = errno == Errno::ETIMEDOUT;
-        let occupied = self
-            .stalls()
-            .filter(|(_, it)| is_late && it.symptom == Symptom::Occupied);
-        let occupied = occupied.map(|(_, stall)| stall.progressed).max();
-        let (fault, since) = match (self.slowest_start(probe, failing_since, now), occupied) {
-            (Some((since, timeout)), _) => (Fault::Starting { timeout }, since),
-            (None, Some(since)) => (Fault::Busy, since),
-            _ if errno == Errno::EPROTO => (Fault::Rejected, failing_since),
-            _ => (Fault::Unanswered, failing_since),
+        let (fault, since) = if let Some((since, timeout)) = self.slowest_start(probe, began, now) {
+            let activity = self.activity(probe);
+            (Fault::Starting { timeout, activity }, since)
+        } else if let Some(since) = self.busy_since(probe) {
+            (Fault::Busy, since)
+        } else if probe.last_error.is_none() || probe.fails_with(Errno::EPROTO) {
+            (Fault::Rejected, began)
+        } else {
+            (Fault::Unanswered, began)
         };
 
-        let needed = match state.error {
-            // Only a scan shows whether the server is busy.
-            Some(_) if !state.came_up => {
-                (config.interval * (config.fall - 1)).max(SCAN_INTERVAL * 2 * is_late.into())
-            }
-            _ => probe.round() * config.fall + PROBE_START_TIME,
+        let fall_time = config.interval * (config.fall - 1);
+        let needed = if state.error.is_none() || state.came_up {
+            probe.round() * config.fall + PROBE_START_TIME
+        } else if probe.fails_with(Errno::ETIMEDOUT) {
+            fall_time.max(SCAN_INTERVAL * 2) // only a scan shows whether the server is busy
+        } else {
+            fall_time
         };
         let (cause, context) = match fault {
             Fault::Busy => (Cause::ServiceFault, " while the service is busy"),
             Fault::Starting { .. } => (Cause::NotServing, " since the service's start"),
             _ => (Cause::NotServing, ""),
         };
-        let is_reported = state.entered > self.began || now - failing_since >= REPORT_AFTER;
+        let is_reported = self.has_passed(probe) || now - began >= REPORT_AFTER;
+        let why = probe
+            .last_error
+            .as_ref()
+            .map_or("no result yet", |(_, why)| why);
         let text = format!("{unit} fails{context}: {why} (journalctl -u {unit})");
         Some(Finding {
             unit: unit.clone(),
-            fault: (now - failing_since >= needed).then_some(fault),
+            fault: (now - began >= needed).then_some(fault),
+            began,
             since,
             reason: is_reported.then(|| Reason::new(cause, text)),
             is_signal: false,
         })
+    }
+
+    /// Returns whether the probe has passed in this lease term.
+    fn has_passed(&self, probe: &WatchedProbe) -> bool {
+        is_after(probe.state.entered, self.began)
+    }
+
+    /// If clients can explain the probe's timeouts, returns the last progress. Only the service that answers the probe
+    /// can show any, although the probe may be waiting for another one.
+    fn busy_since(&self, probe: &WatchedProbe) -> Option<Instant> {
+        if !probe.fails_with(Errno::ETIMEDOUT) {
+            return None;
+        }
+        let times = self.stalls().filter_map(|(service, stall)| {
+            let is_target =
+                self.answers(service, probe) || !Rule::TrafficVouchesForItsUnit.applies();
+            match stall.symptom {
+                Symptom::Occupied if is_target => Some(stall.progressed),
+                Symptom::Occupied if self.target(probe).is_none() => probe.failing_since,
+                Symptom::Busy(_) if !is_target => probe.failing_since,
+                _ => None,
+            }
+        });
+        times.max()
+    }
+
+    /// A worker that starts after the probe's service computes for its own purposes.
+    fn activity(&self, probe: &WatchedProbe) -> Activity {
+        let is_working = |service: &Service| {
+            let is_relevant = probe.fails_with(Errno::ECONNREFUSED)
+                || self.ports.contains_key(&service.unit)
+                || self
+                    .target(probe)
+                    .is_none_or(|target| self.starts_before(service, &target.unit));
+            is_relevant
+                && self.shows(service, Symptom::Computing)
+                && is_after(service.reloaded.or(service.entered), probe.last_pass())
+        };
+        if self.services.iter().any(is_working) {
+            Activity::Working
+        } else if probe.fails_with(Errno::EPROTO) {
+            Activity::Answering
+        } else {
+            Activity::Idle
+        }
     }
 
     /// Among the services that have started since the probe last passed, returns the start and the timeout of the one
@@ -207,104 +298,86 @@ impl Evidence {
         failing_since: Instant,
         now: Instant,
     ) -> Option<(Instant, Duration)> {
-        // A reload explains a late answer, but not a wrong one.
-        let is_late = matches!(probe.last_error, Some((Errno::ETIMEDOUT, _)));
         let starts = self.services.iter().filter_map(|service| {
-            let started = service.entered.max(service.reloaded.filter(|_| is_late));
-            let since = match service.phase {
+            let mut since = match service.phase {
                 Phase::Stopped => return None,
                 Phase::AwaitingRestart | Phase::InTransition => now,
-                _ => started.filter(|at| Some(*at) > probe.last_pass())?,
+                // A reload explains a late answer, but not a wrong one.
+                _ if probe.fails_with(Errno::ETIMEDOUT) => service.reloaded.or(service.entered)?,
+                _ => service.entered?,
             };
-            // A worker that runs again and again must not hide the fault for ever.
-            let limit = if self.is_periodic(service) {
-                failing_since
-            } else {
-                now
-            };
-            Some((since.min(limit), service.start_timeout))
+            if !is_after(Some(since), probe.last_pass()) {
+                return None;
+            }
+            if service.is_recurring || self.keeps_crashing(service) && !self.answers(service, probe)
+            {
+                since = since.min(failing_since); // or else it would hide the fault for ever
+            }
+            Some((since, service.start_timeout))
         });
-        let first =
-            (probe.state.entered <= self.began).then_some((failing_since, PROBE_START_TIME));
-        starts
-            .max_by_key(|(since, timeout)| timeout.saturating_sub(now - *since))
-            .or(first)
+        match starts.max_by_key(|(since, timeout)| timeout.saturating_sub(now - *since)) {
+            None if !self.has_passed(probe) => Some((failing_since, PROBE_START_TIME)),
+            slowest => slowest,
+        }
     }
 
-    /// Returns whether `unit` has the fault of a previous primary. One node may see that in a service, and the next
-    /// one in a probe.
-    pub fn has_followed(&self, unit: &str, suspects: impl Fn(&str) -> bool) -> bool {
-        let is_faulty = |it: &Service| {
-            !it.is_active()
-                || it.left > self.began
-                || self.stalls().any(|(other, _)| other.unit == it.unit)
+    /// Returns whether `unit` has the fault that a node has seen in the `suspects`. One node may see it in a service,
+    /// and the next one in a probe.
+    pub fn is_among(&self, unit: &str, suspects: &[u32]) -> bool {
+        let is_suspect = |unit: &str| suspects.contains(&unit_hash(unit));
+        if is_suspect(unit) {
+            return true;
+        }
+        let Some(probe) = self.probe(unit) else {
+            let mut failing = self.probes.iter().filter(|it| it.failing_since.is_some());
+            return failing.any(|it| is_suspect(&it.unit));
         };
-        suspects(unit)
-            || match self.probe(unit) {
-                Some(probe) => {
-                    probe.state.entered <= self.began
-                        && self
-                            .services
-                            .iter()
-                            .any(|it| suspects(&it.unit) && is_faulty(it))
-                }
-                None => self
-                    .probes
-                    .iter()
-                    .any(|it| suspects(&it.unit) && it.failing_since.is_some()),
-            }
+        let mut services = self.services.iter().filter(|it| is_suspect(&it.unit));
+        !self.has_passed(probe)
+            && services.any(|service| {
+                !service.is_active()
+                    || is_after(service.left, self.began)
+                    || self.stalls_of(service).next().is_some()
+            })
     }
 
     /// Returns whether the service keeps restarting, as opposed to recovering from one crash.
-    fn is_periodic(&self, service: &Service) -> bool {
-        service.is_recurring
-            || self
-                .crashes
-                .get(&service.unit)
-                .is_some_and(|it| it.count > 1)
+    pub fn is_periodic(&self, service: &Service) -> bool {
+        service.is_recurring || self.keeps_crashing(service)
     }
 
-    /// Returns whether an administrator or a package has stopped the service, and not a failed dependency.
-    pub fn is_in_maintenance(&self, service: &Service) -> bool {
-        service.was_stopped && service.left > self.began && self.has_its_needs(service)
+    fn keeps_crashing(&self, service: &Service) -> bool {
+        self.crashes
+            .get(&service.unit)
+            .is_some_and(|it| it.count > 1)
     }
 
-    fn has_its_needs(&self, service: &Service) -> bool {
-        let mut needs = service.needs.iter().filter_map(|unit| self.service(unit));
-        needs.all(|it| it.is_active() && !self.crashes.contains_key(&it.unit))
+    /// Returns whether a service that should run does not.
+    pub fn is_down(&self, service: &Service) -> bool {
+        service.failure.is_some()
+            || service.is_listed && !service.is_active() && !self.is_in_maintenance(service)
     }
 
-    fn is_starting(&self, service: &Service, now: Instant) -> bool {
-        let has_not_served = self.stalls().any(|(it, stall)| {
-            it.unit == service.unit && matches!(stall.symptom, Symptom::Starting(_))
-        });
-        (service.phase == Phase::InTransition
-            || has_not_served && service.age(now) < service.start_timeout)
-            && !self.is_periodic(service)
-            && self.has_its_needs(service)
-    }
-
-    /// Returns whether another member, which is stopped or starting, can explain a fault of `unit`. Few units declare
-    /// all of their dependencies, so any member can.
-    pub fn is_excused(&self, unit: &str, is_signal: bool, now: Instant) -> bool {
-        let own = self.services.iter().position(|it| it.unit == unit);
-        let mut others = self
-            .services
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.unit != unit);
-        others.any(|(index, other)| {
-            let is_earlier = Some(index) > own;
-            if self.is_in_maintenance(other) {
-                return is_earlier || !is_signal && !other.has_exited;
-            }
-            // A later member may be waiting for `unit` in its first start, or restart with each of its crashes.
-            let is_unrelated = other.left > self.began
-                && self
-                    .crashes
-                    .get(unit)
-                    .is_none_or(|it| other.left < Some(it.began));
-            !is_signal && (is_earlier || is_unrelated) && self.is_starting(other, now)
-        })
+    /// Rates the members that would move with the faulty `unit`.
+    pub fn others(&self, unit: &str) -> Others {
+        let faulty = match self.probe(unit) {
+            Some(probe) => self.target(probe),
+            None => self.service(unit),
+        };
+        let is_healthy = |member: &Service| match member.phase {
+            _ if faulty.is_some_and(|it| it.unit == member.unit) => false,
+            Phase::Stopped => false,
+            // A unit such as postgresql.service only stands for its instances.
+            Phase::Exited => faulty.is_none_or(|it| !it.needs.contains(&member.unit)),
+            _ => !self.keeps_crashing(member),
+        };
+        let has_passing_probe = self.probes.iter().any(|it| it.state.is_active());
+        if !has_passing_probe && !self.services.iter().any(is_healthy) {
+            Others::None
+        } else if has_passing_probe || self.probes.is_empty() {
+            Others::Serving
+        } else {
+            Others::Doubtful
+        }
     }
 }

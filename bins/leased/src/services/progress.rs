@@ -1,7 +1,8 @@
 //! Finds the stalls of one service in its successive samples.
 
 use super::queue::Queue;
-use super::state::{Phase, Service, Stall, Symptom};
+use super::rules::Rule;
+use super::state::{Phase, Scan, Service, Stall, Symptom};
 use hotspare_address::queues::Port;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -15,6 +16,11 @@ const PATIENT_CLIENT: Duration = Duration::from_millis(1500);
 const LONG_RUNNING: Duration = Duration::from_secs(5);
 /// A reload or stop does not explain a wait that had already lasted this long.
 const ESTABLISHED_WAIT: Duration = Duration::from_secs(5);
+/// Without a start timeout, an idle server counts as new for this long.
+const NEW_TIME: Duration = Duration::from_secs(300);
+/// The share of a processor that shows work on a start. A server that answers also needs some for its error replies.
+const STARTING_LOAD: f64 = 0.02;
+const ANSWERING_LOAD: f64 = 0.5;
 /// A longer UDP queue holds more than one stray datagram.
 const STRAY_BYTES_MAX: usize = 8192;
 
@@ -79,6 +85,9 @@ pub struct Progress {
     was_server: bool,
     is_long_running: bool,
     dead_since: Option<Instant>,
+    /// The start of the current measurement of the load, and the CPU time then.
+    load_since: Option<(Instant, u64)>,
+    is_computing: bool,
 }
 
 impl Progress {
@@ -89,8 +98,16 @@ impl Progress {
         }
     }
 
-    pub fn has_listened(&self) -> bool {
-        self.has_listened
+    /// Adds what a new sample shows to `scan`.
+    pub fn scan(&mut self, service: &Service, sample: Sample, now: Instant, scan: &mut Scan) {
+        if !sample.ports.is_empty() {
+            scan.ports
+                .insert(service.unit.clone(), sample.ports.keys().copied().collect());
+        }
+        scan.stalls.extend(self.update(service, sample, now));
+        if self.has_listened {
+            scan.servers.push(service.invocation.clone());
+        }
     }
 
     /// Returns whether a queue has stood still for several scans.
@@ -105,7 +122,7 @@ impl Progress {
         self.waits.is_empty() && !queued.iter().any(|it| self.previous.ports.contains_key(it))
     }
 
-    pub fn update(&mut self, service: &Service, mut sample: Sample, now: Instant) -> Vec<Stall> {
+    fn update(&mut self, service: &Service, mut sample: Sample, now: Instant) -> Vec<Stall> {
         if self.invocation != service.invocation {
             *self = Self {
                 invocation: service.invocation.clone(),
@@ -122,6 +139,7 @@ impl Progress {
         }
         self.update_waits(service, &sample, now);
         self.update_processes(service, &sample, now);
+        self.update_load(&sample, now);
         let occupied = self.update_occupation(&sample, now);
         self.previous = sample;
 
@@ -140,6 +158,7 @@ impl Progress {
         let others = [
             (Symptom::Died { was_server }, self.dead_since),
             (Symptom::Occupied, occupied),
+            (Symptom::Computing, self.is_computing.then_some(now)),
             (
                 Symptom::Starting(None),
                 service
@@ -164,8 +183,14 @@ impl Progress {
         now: Instant,
     ) -> Option<(Symptom, Option<Instant>)> {
         let sample = &self.previous;
-        let is_new =
-            !self.has_served && sample.age.saturating_sub(now - wait.since) < service.start_timeout;
+        let is_unlimited = service.start_timeout == Duration::MAX;
+        let new_time = if is_unlimited && Rule::OldServerIsNotStarting.applies() {
+            NEW_TIME
+        } else {
+            service.start_timeout
+        };
+        let age = sample.age.saturating_sub(now - wait.since);
+        let is_new = !self.has_served && age < new_time;
         // Podman reserves a published port with a listener, and the firewall leads the clients past it.
         let is_reserved = sample.has_own_network
             && !self.has_served
@@ -225,6 +250,25 @@ impl Progress {
             || sample.contained.has_client() && sample.contained.length > 0
             || occupation.has_answered && now - occupation.since < BUSY_TIME;
         is_occupied.then_some(occupation.since)
+    }
+
+    fn update_load(&mut self, sample: &Sample, now: Instant) {
+        if !sample.needs_clients() {
+            self.load_since = None;
+            self.is_computing = false;
+            return;
+        }
+        let (since, before) = *self.load_since.get_or_insert((now, sample.cpu_time));
+        if now - since >= BUSY_TIME {
+            let used = Duration::from_micros(sample.cpu_time.saturating_sub(before));
+            let needed = if self.has_served {
+                ANSWERING_LOAD
+            } else {
+                STARTING_LOAD
+            };
+            self.is_computing = used.div_duration_f64(now - since) >= needed;
+            self.load_since = Some((now, sample.cpu_time));
+        }
     }
 
     fn update_processes(&mut self, service: &Service, sample: &Sample, now: Instant) {

@@ -2,6 +2,7 @@
 
 use hotspare_address::queues::Port;
 use nix::errno::Errno;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -42,6 +43,10 @@ pub struct Service {
     /// The addresses on which socket units listen for it.
     pub sockets: Vec<SocketAddr>,
     pub start_timeout: Duration,
+    /// When its last start began.
+    pub started: Option<Instant>,
+    /// When a start was last requested, even if this node was a standby and skipped it.
+    pub requested: Option<Instant>,
     /// When it last became active, and when it last ceased to be.
     pub entered: Option<Instant>,
     pub left: Option<Instant>,
@@ -57,6 +62,8 @@ pub struct Service {
     pub failure: Option<String>,
     /// The units with which it stops.
     pub needs: Vec<String>,
+    /// The units that it starts, and without which it keeps running.
+    pub wants: Vec<String>,
     /// The `StatusErrno=` and `StatusText=` of a probe whose last check has failed.
     pub error: Option<(Errno, String)>,
 }
@@ -65,6 +72,22 @@ impl Service {
     /// Returns the time since the unit last became active.
     pub fn age(&self, now: Instant) -> Duration {
         self.entered.map_or(Duration::MAX, |at| now - at)
+    }
+
+    /// Returns for how long its last invocation has been active.
+    pub fn lifetime(&self, now: Instant) -> Duration {
+        let Some(entered) = self.entered else {
+            return Duration::ZERO;
+        };
+        match self.left {
+            _ if self.is_active() => now - entered,
+            Some(left) if self.started.is_none_or(|at| at < left) => left - entered,
+            _ => Duration::ZERO,
+        }
+    }
+
+    pub fn was_killed(&self) -> bool {
+        self.failure.as_deref() == Some("signal")
     }
 
     pub fn is_active(&self) -> bool {
@@ -85,6 +108,8 @@ pub struct Scan {
     pub stalls: Vec<Stall>,
     /// The invocations that have listened on a port.
     pub servers: Vec<String>,
+    /// The ports on which each unit listens.
+    pub ports: BTreeMap<String, Vec<Port>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +126,8 @@ pub enum Symptom {
     Died { was_server: bool },
     /// The server has clients that can delay a failing probe.
     Occupied,
+    /// The service computes while a probe fails or clients wait.
+    Computing,
     /// Clients wait on the Unix socket with this inode, whose owner is not known yet.
     UnknownSocket(u32),
 }
@@ -138,7 +165,7 @@ impl Stall {
             }
             Symptom::Starting(None) => ("does not listen yet".into(), "status"),
             Symptom::Died { .. } => ("is active, but its processes have exited".into(), "restart"),
-            Symptom::Occupied | Symptom::UnknownSocket(_) => return None,
+            Symptom::Occupied | Symptom::Computing | Symptom::UnknownSocket(_) => return None,
         };
         Some(format!("{0} {what} (systemctl {command} {0})", self.unit))
     }

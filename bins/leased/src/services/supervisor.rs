@@ -1,13 +1,18 @@
 //! Applies the policy to the faults of a primary's services, and keeps the resulting reports and requests.
 
+mod judgement;
+
+use super::attempts::{History, Standby, unit_hash};
 use super::crashes::Crashes;
-use super::evidence::{Evidence, Finding, WatchedProbe};
-use super::policy::{Action, Case, Fault, decide};
+use super::evidence::{Evidence, Finding};
+use super::excuses::Onset;
+use super::policy::{Action, Fault};
+use super::probes::WatchedProbe;
 use super::progress::SCAN_INTERVAL;
 use super::state::{Phase, Scan, ScanRequest, Service, Symptom};
 use hotspare_config::Group;
-use hotspare_core::Epoch;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::{Epoch, NodeId};
 use hotspare_ipc::strays::{Recovery, RecoveryAction};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -26,12 +31,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A service is up once it has run for this long, if it has crashed before, or may listen before it is ready.
 pub const PROBATION: Duration = Duration::from_secs(5);
 /// A move has helped if the whole group then works for this long.
-const CURE_TIME: Duration = Duration::from_secs(60);
-
-/// Returns the name of a unit in the reports between nodes.
-pub fn unit_hash(unit: &str) -> u32 {
-    hotspare_core::id::fnv1a(unit.as_bytes()) as u32
-}
+pub const CURE_TIME: Duration = Duration::from_secs(60);
 
 /// The state of the lease, while this node holds it.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct Holding {
     pub epoch: Epoch,
     pub is_stopping: bool,
     pub is_paused: bool,
-    pub has_successor: bool,
+    pub standbys: Vec<Standby>,
     /// The units that were faulty on previous primaries.
     pub suspects: Vec<u32>,
 }
@@ -59,6 +59,15 @@ pub enum Decision {
     Failed(String),
 }
 
+/// A series of faults of one unit, which ends once it has worked for [`CURE_TIME`].
+struct Trouble {
+    since: Instant,
+    last_seen: Instant,
+    restarted_at: Option<Instant>,
+    /// How often it has been killed, or has failed after its start.
+    failures: u32,
+}
+
 /// What is forgotten at the end of a lease term.
 #[derive(Default)]
 struct Term {
@@ -76,12 +85,19 @@ struct Term {
     is_on_probation: bool,
     healthy_since: Option<Instant>,
     was_cured: bool,
+    troubles: BTreeMap<String, Trouble>,
+    /// The standby that should take over, and when that was last decided.
+    successor: Option<(NodeId, Instant)>,
+    /// A mount point of the group that is full, and would be so on any node.
+    full_mount: Option<String>,
+    freed_at: Option<Instant>,
     reasons: Vec<Reason>,
     recoveries: Vec<Recovery>,
 }
 
 pub struct Supervisor {
     group: String,
+    candidates: Vec<String>,
     replica: Option<String>,
     busy_timeout: Duration,
     /// The epoch that this node held before the daemon restarted.
@@ -94,19 +110,19 @@ pub struct Supervisor {
     /// The units that have done so on the last other primary.
     known_servers: Vec<u32>,
     term: Term,
+    pub history: History,
 }
 
 impl Supervisor {
     pub fn new(group: &Group, resumed: Option<Epoch>) -> Self {
-        let probes = group.probes.iter().enumerate().map(|(n, it)| WatchedProbe {
-            unit: group.probe_unit(n),
-            config: it.clone(),
-            state: Service::default(),
-            failing_since: None,
-            last_error: None,
-        });
+        let probes = group
+            .probes
+            .iter()
+            .enumerate()
+            .map(|(n, it)| WatchedProbe::new(group.probe_unit(n), it));
         Self {
             group: group.name.clone(),
+            candidates: group.candidates.clone(),
             replica: group.replica.as_ref().map(|it| it.unit.clone()),
             busy_timeout: group.busy_timeout,
             resumed,
@@ -120,6 +136,7 @@ impl Supervisor {
             servers: Vec::new(),
             known_servers: Vec::new(),
             term: Term::default(),
+            history: History::default(),
         }
     }
 
@@ -144,22 +161,27 @@ impl Supervisor {
     pub fn set_services(&mut self, mut services: Vec<Service>, now: Instant) {
         for probe in &mut self.evidence.probes {
             let state = services.extract_if(.., |it| it.unit == probe.unit).next();
-            probe.state = state.unwrap_or_default();
-            let is_failing = probe.state.phase != Phase::Stopped
-                && (!probe.state.is_active() || probe.state.error.is_some());
-            probe.failing_since = is_failing.then(|| probe.failing_since.unwrap_or(now));
-            let error = probe.state.error.clone().or(probe.last_error.take());
-            probe.last_error = error.filter(|_| is_failing);
+            probe.update(state.unwrap_or_default(), now);
         }
 
-        for service in services.iter().filter(|_| self.term.epoch.is_some()) {
-            let old = self.evidence.service(&service.unit);
-            if service.failure.is_some() && old.is_some_and(|it| it.failure.is_none()) {
-                self.term.unreported.insert(service.unit.clone(), now);
+        for service in &services {
+            if self.term.epoch.is_none() {
+                break;
             }
+            let old = self.evidence.service(&service.unit);
+            let has_failed =
+                service.failure.is_some() && old.is_some_and(|it| it.failure.is_none());
             let is_known =
                 old.is_some_and(|it| it.invocation == service.invocation && it.crash.is_some());
-            if let Some(result) = service.crash.as_ref().filter(|_| !is_known) {
+            if has_failed {
+                self.term.unreported.insert(service.unit.clone(), now);
+                if service.was_killed() || service.lifetime(now) >= PROBATION {
+                    self.trouble(&service.unit, now).failures += 1;
+                }
+            }
+            if let Some(result) = &service.crash
+                && !is_known
+            {
                 let crashes = self.evidence.crashes.entry(service.unit.clone());
                 crashes.or_insert(Crashes::new(now)).record(result, now);
             }
@@ -177,6 +199,25 @@ impl Supervisor {
         let scan = scan.unwrap_or_default();
         self.evidence.stalls = scan.stalls;
         self.servers = scan.servers;
+        self.evidence.ports.extend(scan.ports);
+    }
+
+    pub fn set_full_mount(&mut self, place: Option<String>, now: Instant) {
+        if place.is_none() && self.term.full_mount.is_some() {
+            self.term.freed_at = Some(now);
+            self.discard_evidence(now);
+        }
+        self.term.full_mount = place;
+    }
+
+    pub fn service(&self, unit: &str) -> Option<&Service> {
+        self.evidence.service(unit)
+    }
+
+    /// Returns whether this node has left for a fault, and a service was asked to start after `time`.
+    pub fn was_repaired_since(&self, time: Instant) -> bool {
+        let mut requests = self.evidence.services.iter().filter_map(|it| it.requested);
+        !self.history.attempt.faulty_units.is_empty() && requests.any(|at| at > time)
     }
 
     pub fn server_units(&self) -> Vec<u32> {
@@ -244,6 +285,7 @@ impl Supervisor {
                 ..Term::default()
             };
             self.evidence.began = (epoch != self.resumed).then_some(now);
+            self.evidence.watched_since = Some(now);
             self.evidence.crashes.clear();
             self.update_scanner();
         }
@@ -278,33 +320,63 @@ impl Supervisor {
                 || self.evidence.crashes.contains_key(&it.unit))
                 && it.age(now) < PROBATION
         });
-        self.term.reasons = self.find_reasons(&holding);
+        self.term.reasons = self.find_reasons();
         self.term.recoveries = self.find_recoveries(&holding, now);
         decision
     }
 
     fn note_health(&mut self, holding: &Holding, now: Instant) {
-        let is_down = |it: &Service| it.is_listed && !it.is_active();
+        self.note_troubles(now);
+        let is_down = |it: &Service| self.evidence.is_down(it);
         let term = &mut self.term;
         let is_healthy = !holding.suspects.is_empty()
-            && term.findings.is_empty()
+            && term.findings.iter().all(|it| it.reason.is_none())
             && !self.evidence.services.iter().any(is_down);
         term.healthy_since = is_healthy.then(|| term.healthy_since.unwrap_or(now));
         term.was_cured |= term.healthy_since.is_some_and(|at| now - at >= CURE_TIME);
     }
 
-    /// Returns whether `unit` has brought its fault along. After a cure, that is assumed only of a unit whose move would
-    /// interrupt a healthy one, and of a hang, which a restart ends.
-    fn has_followed(&self, unit: &str, fault: Fault, holding: &Holding) -> bool {
+    fn trouble(&mut self, unit: &str, now: Instant) -> &mut Trouble {
+        let new = Trouble {
+            since: now,
+            last_seen: now,
+            restarted_at: None,
+            failures: 0,
+        };
+        self.term.troubles.entry(unit.into()).or_insert(new)
+    }
+
+    fn note_troubles(&mut self, now: Instant) {
         let evidence = &self.evidence;
-        let is_hang = matches!(fault, Fault::Hung | Fault::Died | Fault::Busy);
-        let is_minor = evidence.probe(unit).is_none()
-            && evidence
+        for (unit, trouble) in &mut self.term.troubles {
+            let state = evidence
+                .service(unit)
+                .or(evidence.probe(unit).map(|it| &it.state));
+            if state.is_some_and(|it| !it.is_active()) {
+                trouble.last_seen = now;
+            }
+        }
+        for unit in Vec::from_iter(self.faulty_units().cloned()) {
+            self.trouble(&unit, now).last_seen = now;
+        }
+        self.term
+            .troubles
+            .retain(|_, trouble| now - trouble.last_seen < CURE_TIME);
+        if self
+            .evidence
+            .watched_since
+            .is_some_and(|at| now - at >= CURE_TIME)
+        {
+            // A start can take long to fail.
+            let unproven = self
+                .evidence
                 .services
                 .iter()
-                .any(|it| it.unit != unit && it.is_active());
-        evidence.has_followed(unit, |it| holding.suspects(it))
-            && (is_hang || is_minor || !self.term.was_cured)
+                .filter(|it| it.lifetime(now) < CURE_TIME);
+            let units = unproven.map(|it| &it.unit).chain(self.term.troubles.keys());
+            self.history
+                .retain(&Vec::from_iter(units.map(|unit| unit_hash(unit))));
+        }
     }
 
     fn forget_old_faults(&mut self, holding: &Holding, now: Instant) {
@@ -332,88 +404,11 @@ impl Supervisor {
         }
     }
 
-    fn case(&self, unit: &str, fault: Fault, holding: &Holding) -> Case {
-        Case {
-            fault,
-            lasted: Duration::ZERO,
-            busy_timeout: self.busy_timeout,
-            is_excused: false,
-            has_followed: self.has_followed(unit, fault, holding),
-            has_successor: holding.has_successor,
-        }
-    }
-
-    /// Decides about a unit that has failed permanently.
-    pub fn judge_failure(&self, unit: &str, holding: &Holding, now: Instant) -> Action {
-        let evidence = &self.evidence;
-        let service = evidence.service(unit);
-        let is_signal = service.is_some_and(|it| it.failure.as_deref() == Some("signal"));
-        let is_excused = service.is_some() && evidence.is_excused(unit, is_signal, now);
-        match decide(Case {
-            is_excused,
-            ..self.case(unit, Fault::Failed, holding)
-        }) {
-            // This restart also starts every other member.
-            Action::Restart
-                if evidence
-                    .services
-                    .iter()
-                    .any(|it| evidence.is_in_maintenance(it) && !it.has_exited) =>
-            {
-                Action::Wait
-            }
-            action => action,
-        }
-    }
-
-    /// Decides about a finding, counting only the time since it last had an explanation.
-    fn judge(&mut self, finding: &Finding, holding: &Holding, now: Instant) -> Option<Action> {
-        let unit = &finding.unit;
-        let is_excused = self.evidence.is_excused(unit, finding.is_signal, now);
-        if is_excused {
-            self.term.excused_at.insert(unit.clone(), now);
-            self.evidence
-                .crashes
-                .entry(unit.clone())
-                .and_modify(Crashes::excuse);
-        }
-
-        let fault = finding.fault?;
-        let probe = self.evidence.probe(unit);
-        let excused_at = self.term.excused_at.get(unit).copied();
-        let excused_at = match fault {
-            // The probe must run again once the server is free.
-            Fault::Busy if probe.is_some() => {
-                self.term.excused_at.insert(unit.clone(), now);
-                None
-            }
-            Fault::Starting { .. } if probe.is_some() => None,
-            _ => excused_at,
-        };
-        let fresh_since = self.term.fresh_since.max(excused_at);
-        let delay = probe.map_or(RESUME_TIME, |it| {
-            RESUME_TIME.max(it.round() * it.config.fall)
-        });
-        Some(decide(Case {
-            lasted: now - fresh_since.map_or(finding.since, |at| at.max(finding.since)),
-            is_excused: is_excused || fresh_since.is_some_and(|at| now - at < delay),
-            ..self.case(unit, fault, holding)
-        }))
-    }
-
     fn handle(&mut self, finding: &Finding, holding: &Holding, now: Instant) -> Option<Decision> {
         let unit = &finding.unit;
-        let action = self.judge(finding, holding, now)?;
         let is_probe = self.evidence.probe(unit).is_some();
-        // A member that is down or hung explains a probe's failure, so the healthy ones keep running.
-        let is_down = |it: &Service| it.failure.is_some() || it.is_listed && !it.is_active();
-        let cannot_restart = !self.term.stopping.is_empty()
-            || is_probe && self.evidence.services.iter().any(is_down)
-            || !self.evidence.services.iter().any(|it| {
-                it.phase != Phase::Stopped
-                    && (it.unit == *unit || Some(&it.unit) != self.replica.as_ref())
-            });
-        if action == Action::Wait || action == Action::Restart && cannot_restart {
+        let action = self.judge(finding, holding, now)?;
+        if action == Action::Wait {
             return None;
         }
 
@@ -435,7 +430,15 @@ impl Supervisor {
         if action == Action::Move {
             return Some(Decision::Move(failure));
         }
-        if holding.has_successor || holding.suspects(unit) {
+        self.trouble(unit, now).restarted_at = Some(now);
+        if let Some(place) = &self.term.full_mount {
+            tracing::warn!(
+                "{}: restarting {failure} in place, because {place} is full",
+                self.group
+            );
+            return None;
+        }
+        if !holding.standbys.is_empty() || holding.suspects(unit) {
             tracing::warn!(
                 "{}: restarting {failure} in place, because it has also failed on the previous primary",
                 self.group
@@ -470,18 +473,8 @@ impl Supervisor {
             .filter_map(|(unit, reason)| (!reason.is_advisory()).then_some(unit))
     }
 
-    fn find_reasons(&self, holding: &Holding) -> Vec<Reason> {
+    fn find_reasons(&self) -> Vec<Reason> {
         let mut reasons = Vec::from_iter(self.reported().map(|(_, reason)| reason.clone()));
-        let followed = self
-            .faulty_units()
-            .filter(|unit| holding.suspects(unit) && !holding.is_stopping);
-        reasons.extend(followed.map(|unit| {
-            Reason::new(
-                Cause::ServiceFault,
-                format!("{unit} was also faulty on the previous primary, so the group stays; repair it here"),
-            )
-        }));
-
         if let Some(error) = &self.scan_error {
             let cause = if self.evidence.fails_over_on_hang {
                 Cause::ServiceFault
@@ -515,16 +508,19 @@ impl Supervisor {
             let unit = &service.unit;
             let stopping = self.term.stopping.get(&service.invocation);
             let is_overdue = evidence.crashes.get(unit).is_some_and(|crashes| {
-                let stays = crashes.is_loop()
-                    && decide(self.case(unit, Fault::CrashLoop, holding)) != Action::Move;
-                let delay = if stays {
+                let onset = Onset {
+                    unit,
+                    at: crashes.began,
+                    is_signal: false,
+                };
+                let delay = if crashes.is_loop() {
                     LOOP_DELAY_MAX
                 } else {
                     RESTART_DELAY_MAX
                 };
                 service.phase == Phase::AwaitingRestart
                     && now - crashes.last >= delay
-                    && !evidence.is_excused(unit, false, now)
+                    && !evidence.is_excused(onset, now)
                     && service.crash.is_some()
             });
 
@@ -544,11 +540,6 @@ impl Supervisor {
             }
         }
         recoveries
-    }
-
-    pub fn uptime(&self, unit: &str) -> Option<Duration> {
-        let service = self.evidence.service(unit)?;
-        service.is_active().then(|| service.age(Instant::now()))
     }
 
     pub fn reasons(&self) -> &[Reason] {

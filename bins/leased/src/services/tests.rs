@@ -1,13 +1,15 @@
+mod simulator;
 mod situations;
 
+use super::attempts::{Attempt, Standby, unit_hash};
 use super::progress::{Progress, Sample};
 use super::queue::Queue;
 use super::state::{Phase, Scan, Service};
-use super::supervisor::{Decision, Holding, Supervisor, unit_hash};
+use super::supervisor::{Decision, Holding, Supervisor};
 use hotspare_address::queues::{Connection, Port};
 use hotspare_config::Config;
-use hotspare_core::Epoch;
 use hotspare_core::eligibility::Cause;
+use hotspare_core::{Epoch, NodeId};
 use hotspare_ipc::strays::RecoveryAction;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -42,7 +44,11 @@ impl Primary {
                 epoch: Epoch(1),
                 is_stopping: false,
                 is_paused: false,
-                has_successor: true,
+                standbys: vec![Standby {
+                    node: NodeId::from_name("beta"),
+                    is_ready: true,
+                    attempt: Attempt::default(),
+                }],
                 suspects: Vec::new(),
             },
             now: Instant::now(),
@@ -83,15 +89,19 @@ impl Primary {
         );
         let request = self.supervisor.subscribe().borrow().clone();
         let service = request.services.first().unwrap_or(&self.service);
-        let stalls = self.progress.update(service, sample, self.now);
-        let server = self
-            .progress
-            .has_listened()
-            .then(|| service.invocation.clone());
-        self.supervisor.set_scan(Ok(Scan {
-            stalls,
-            servers: Vec::from_iter(server),
-        }));
+        let mut scan = Scan::default();
+        self.progress.scan(service, sample, self.now, &mut scan);
+        self.supervisor.set_scan(Ok(scan));
+        for standby in &mut self.holding.standbys {
+            standby
+                .attempt
+                .faulty_units
+                .clone_from(&self.holding.suspects);
+            standby
+                .attempt
+                .failed_starts
+                .clone_from(&self.holding.suspects);
+        }
         let decision = self.supervisor.poll(Some(self.holding.clone()), self.now);
         let fails_over = matches!(decision, Some(Decision::Move(_)));
         self.holding.is_stopping |= fails_over;

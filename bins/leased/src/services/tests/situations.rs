@@ -153,16 +153,12 @@ fn a_group_moves_only_on_good_evidence() {
         primary.holding.suspects = ["web.service", "cluster-probe-1.service"]
             .map(unit_hash)
             .into();
-        assert_eq!(primary.run(1000, sample), None, "{name}, after a move");
+        assert_eq!(primary.run(25, sample), None, "{name}, after a move");
         if ["early listener", "migration"].contains(&name) {
+            assert_eq!(primary.run(270, sample), None, "{name}");
             assert_eq!(primary.actions(), [], "{name}");
-            assert!(
-                primary
-                    .supervisor
-                    .reasons()
-                    .iter()
-                    .any(|it| it.text.contains("the group stays"))
-            );
+            let outlook = primary.supervisor.outlook(&primary.holding, primary.now);
+            assert!(outlook.unwrap().contains("is restarted here in"), "{name}");
         }
     }
 }
@@ -249,7 +245,7 @@ fn an_outage_dates_from_the_first_sign_of_the_fault() {
 fn a_probe_restarts_healthy_members_only_if_no_other_explains_its_failure() {
     let restarted = |has_failed: bool, sample: fn(u64) -> Sample| {
         let mut primary = Primary::settled();
-        primary.holding.has_successor = false;
+        primary.holding.standbys.clear();
         primary.fail_probe(Errno::ETIMEDOUT);
         primary.others.push(Service {
             unit: "db.service".into(),
@@ -276,7 +272,7 @@ fn a_fault_after_a_cure_is_a_new_one() {
         let mut primary = Primary::settled();
         primary.holding.suspects = vec![unit_hash("web.service")];
         primary.run(healthy, idle);
-        assert_eq!(primary.crash_for(100).is_some(), moves);
+        assert_eq!(primary.crash_for(25).is_some(), moves);
     }
 }
 
