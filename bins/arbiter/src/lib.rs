@@ -63,6 +63,7 @@ fn vote(args: &Args) -> Result<Exit> {
             .for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
         return Ok(Exit::Done);
     }
+    hotspare_daemon::memlock::lock();
     journal::init_nonblocking();
     block_on(serve(clusters, args))
 }

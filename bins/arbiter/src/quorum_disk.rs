@@ -44,6 +44,7 @@ pub fn vote(name: &str, args: &Args) -> Result<Exit> {
         .clone()
         .or_else(|| std::env::var("HOTSPARE_NODE").ok());
     let node = identity::this_node(&config, given.as_deref())?.clone();
+    hotspare_daemon::memlock::lock();
     journal::init();
     let Some(disk) = config
         .quorum_disks_of(&node.name)

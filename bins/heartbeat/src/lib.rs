@@ -66,6 +66,7 @@ pub fn main() -> ExitCode {
             return Ok(Exit::Done);
         }
 
+        hotspare_daemon::memlock::lock();
         journal::init();
         let endpoint = identity::endpoint(
             &config,

@@ -66,6 +66,7 @@ fn start(args: Args) -> Result<Exit> {
         return Ok(Exit::Done);
     }
 
+    hotspare_daemon::memlock::lock();
     journal::init_nonblocking();
     let (node, requests) = Daemon::open(config, me, &key)?;
     let runtime = tokio::runtime::Builder::new_current_thread()

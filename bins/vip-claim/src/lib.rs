@@ -60,6 +60,7 @@ struct Claims {
 }
 
 fn claim(args: &Args) -> Result<Exit> {
+    hotspare_daemon::memlock::lock();
     let set = Signal::SIGTERM | Signal::SIGINT;
     let signals = set
         .thread_block()

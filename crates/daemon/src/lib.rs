@@ -19,6 +19,7 @@ pub mod freezer;
 pub mod identity;
 pub mod journal;
 pub mod machine;
+pub mod memlock;
 pub mod message_id;
 pub mod notify;
 pub mod permissions;
