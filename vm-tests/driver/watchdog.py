@@ -37,14 +37,14 @@ def is_reset(node, last_words: str, timeout: int) -> None:
     node.wait_for_shutdown(timeout=timeout)  # a reset ends whatever runs the machine
     said = node.console.read_text(errors="replace")
     assert last_words in said
-    assert "reboots the machine" not in said
+    assert "sysrq: Resetting" not in said
 
 
 def comes_back(node, timeout: int) -> None:
     """As a standby."""
     node.start()
     node.wait_for_unit("cluster-standby.target", timeout=timeout)
-    node.fail("journalctl -b -1 -o cat | grep 'reboots the machine'")
+    node.fail("journalctl -b -1 -o cat | grep 'rebooting now'")
     node.succeed(f"rm {FED}; systemctl daemon-reexec")
 
 

@@ -28,7 +28,7 @@ with Power(alpha, beta):
 
     with subtest("with a wrong password nothing is switched off, and the lease is waited for"):
         beta.succeed("echo wrong > /etc/credstore/bmc")
-        assert "beta" not in beta.fail("hotspare-fence test 2>&1 | grep '^ok'")
+        t.assertNotRegex(beta.fail("hotspare-fence test 2>&1"), "(?m)^ok")
         hangs_without_proof(alpha, beta)
         beta.succeed(f"echo '{SECRET}' > /etc/credstore/bmc")
         beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", timeout=60)

@@ -24,7 +24,7 @@ with subtest("thirty processes fork as fast as they can, for a dozen renewals: n
 with subtest("cut off: all of it is dead when the other node leads, and nobody rebooted"):
     alpha.block()
     beta.wait_for_unit("cluster-lease.service", timeout=SLOW)
-    alpha.succeed(f"! grep 'populated 1' {SLICE}/cgroup.events; ! pgrep -x perl")
+    alpha.succeed(f"! grep 'populated 1' {SLICE}/cgroup.events", "! pgrep -x perl")
     alpha.wait_for_unit("cluster-standby.target", timeout=SLOW)
     t.assertEqual(alpha.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
     beta.wait_for_unit("cluster-up.service", timeout=SLOW)

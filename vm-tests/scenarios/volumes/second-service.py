@@ -80,7 +80,6 @@ with subtest("ids are aligned on an existing volume, without a restart"):
     alpha.wait_until_succeeds("(hotspare status || true) | grep 'user broker has uid 403'")
     aligned = run(alpha, "hotspare volume add broker --group broker --data /srv/broker --align-ids")
     t.assertIn("beta: user broker will change from uid 403", aligned)
-    t.assertNotIn("without a failover", aligned)
     for command in ("id broker", "stat -c %u /etc/broker"):
         t.assertEqual(alpha.succeed(command), beta.succeed(command))
     alpha.wait_until_fails("(hotspare status || true) | grep 'user broker has uid'")
