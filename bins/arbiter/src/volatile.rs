@@ -127,6 +127,7 @@ impl VolatileStore {
             forced: stored.forced.map(stamp),
             credit: stored.credit,
             peer_boot: stored.peer_boot.0,
+            must_catch_up: stored.must_catch_up,
         })
     }
 }
@@ -160,6 +161,8 @@ struct StoredState {
     peer_boot: Decimal,
     forced: Option<[Decimal; 2]>,
     grant: Option<StoredGrant>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    must_catch_up: bool,
     quarantine: Option<[Decimal; 2]>,
     released: Option<[Decimal; 4]>,
     voters: Decimal,
@@ -195,6 +198,7 @@ fn serialize(scope: StateScope, memory: &VolatileState) -> String {
         boot: Decimal(scope.boot),
         credit: memory.credit,
         peer_boot: Decimal(memory.peer_boot),
+        must_catch_up: memory.must_catch_up,
         forced: memory.forced.map(stamp),
         grant,
         quarantine: memory.quarantine.map(stamp),
@@ -207,6 +211,21 @@ fn serialize(scope: StateScope, memory: &VolatileState) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unfinished_catch_up_survives_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = VolatileStore::new(
+            directory.path().join("default.json"),
+            StateScope { boot: 9, voters: 1 },
+        );
+        let memory = VolatileState {
+            must_catch_up: true,
+            ..VolatileState::default()
+        };
+        store.save(&memory);
+        assert_eq!(store.load(), Some(memory));
+    }
 
     #[test]
     fn state_survives_a_restart_but_not_a_reboot() {
@@ -234,6 +253,7 @@ mod tests {
             forced: Some(until),
             credit: true,
             peer_boot: u64::MAX - 4,
+            must_catch_up: false,
         };
         let volatile =
             |(boot, voters)| VolatileStore::new(path.clone(), StateScope { boot, voters });

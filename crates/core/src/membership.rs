@@ -166,7 +166,10 @@ impl Membership {
     /// Returns whether to drop `request`, because the voter has not compared its register since the boot (V13).
     #[must_use]
     pub fn defers(&self, request: &ToVoter) -> bool {
-        self.catch_up.is_some() && !matches!(request, ToVoter::Read)
+        self.catch_up
+            .as_ref()
+            .is_some_and(|catch_up| !catch_up.may_vote)
+            && !matches!(request, ToVoter::Read)
     }
 
     /// Returns whether to handle a message from a peer voter whose register records the list `named`.
@@ -260,9 +263,11 @@ impl Membership {
         voter: &mut Voter,
     ) -> Option<MembershipCommand> {
         let before = *voter.register();
-        if self.catch_up.is_some() {
-            self.catch_up
-                .take_if(|it| it.on_reply(now, from, reply, voter));
+        if let Some(catch_up) = &mut self.catch_up {
+            catch_up.on_reply(now, from, reply, voter);
+            if catch_up.is_complete() {
+                self.catch_up = None;
+            }
             return (*voter.register() != before)
                 .then(|| MembershipCommand::Persist(*voter.register()));
         }

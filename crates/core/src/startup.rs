@@ -174,13 +174,19 @@ impl VoterSetup {
                 Some(resumed),
             ),
             Some(JoinStage::Joined) => {
-                let has_booted = memory.is_none() && stored.boot != self.boot;
+                let mut memory = memory.unwrap_or(VolatileState {
+                    must_catch_up: stored.boot != self.boot,
+                    ..VolatileState::default()
+                });
                 let is_steady = is_member && !is_new_era && self.list.change().is_none();
-                if has_booted && is_steady && voters.len() > 2 && !is_disabled(Fault::NoCatchUp) {
+                if !is_steady || voters.len() <= 2 || is_disabled(Fault::NoCatchUp) {
+                    memory.must_catch_up = false;
+                }
+                if memory.must_catch_up {
                     let peers = voters.iter().copied().filter(|voter| *voter != self.me);
                     membership.catch_up = Some(CatchUp::new(peers, now, nonce));
                 }
-                let voter = startup.voter(stored.register, memory.unwrap_or_default(), None);
+                let voter = startup.voter(stored.register, memory, None);
                 (
                     VoterState::Voting(Box::new(voter)),
                     Some(StoredRegister {

@@ -38,6 +38,8 @@ pub struct VolatileState {
     pub credit: bool,
     /// The boot in which the peer was last seen, which a fence proof must match.
     pub peer_boot: u64,
+    /// The voter has not compared its register with its peers' since the boot (V13).
+    pub must_catch_up: bool,
 }
 
 /// A promise to grant the lease only to `holder` until both clocks have reached `until`.
@@ -212,6 +214,11 @@ impl Voter {
             accepted: missed.or(own.accepted),
         };
         true
+    }
+
+    /// Ends the wait of V13. The next grant stores that, and no lease depends on this voter before then.
+    pub(crate) fn note_caught_up(&mut self) {
+        self.memory.must_catch_up = false;
     }
 
     /// The lease this voter is bound by at `now`.

@@ -299,11 +299,19 @@ impl World {
         self.power_off(WITNESS);
         self.machines[WITNESS].disk = snapshot;
         match self.pick(3) {
-            // Only the primary's voter can repair the register.
-            0 => self.machines[primary].live.client = None,
+            // Only the primary's voter can repair the register, and the arbiter restarts before that.
+            0 => {
+                self.machines[primary].live.client = None;
+                self.boot(WITNESS);
+                self.machines[WITNESS].live.arbiter = None;
+                self.start_arbiter(WITNESS);
+            }
             // A snapshot with memory resumes without a boot, so only the holder can repair it.
             1 => {
                 self.boot(WITNESS);
+                if let Some((_, memory)) = &mut self.machines[WITNESS].live.memory {
+                    memory.must_catch_up = false;
+                }
                 self.machines[WITNESS].live.arbiter = None;
                 self.start_arbiter(WITNESS);
             }
