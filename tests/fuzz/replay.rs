@@ -1,6 +1,7 @@
 //! Replays the fuzz corpora. No input may panic, and at least one must reach the end of each target.
 
 mod bodies;
+mod file_channel;
 
 use std::path::Path;
 
@@ -32,6 +33,7 @@ fn every_corpus_is_played_and_every_target_gets_to_its_end() {
         ("register", play("register", bodies::register)),
         ("kdl", play("kdl", text(bodies::kdl))),
         ("control", play("control", text(bodies::control))),
+        ("files", play("files", file_channel::download)),
     ];
     for (target, (inputs, through)) in played {
         println!("{target}: {inputs} inputs, {through} to the end");

@@ -3,9 +3,11 @@
 use hotspare_config::Config;
 use hotspare_core::quorum_disk::Sector;
 use hotspare_core::{Epoch, GroupId, NodeId};
+use hotspare_footprint::learned::Learned;
 use hotspare_ipc::replica::Inspection;
 use hotspare_ipc::{ControlReply, moves, pin_file};
-use hotspare_protocol::footprint::{Entries, Footprint, Preview};
+use hotspare_protocol::adoption::Predecessor;
+use hotspare_protocol::footprint::{Agreed, Entries, Footprint, Preview, Tree};
 use hotspare_protocol::volume::{DataFacts, DiskFacts, VolumeState};
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_volume::layout;
@@ -118,8 +120,10 @@ fn replies_and_their_payloads_are_unchanged() {
             match path.file_stem().unwrap().to_str().unwrap() {
                 "database" => assert_same_values::<Inspection>(&text),
                 "footprint-describe" => assert_same_values::<Footprint>(&text),
+                "footprint-list" => assert_same_values::<Tree>(&text),
                 "footprint-preview" => assert_same_values::<Preview>(&text),
                 "footprint-scan" => assert_same_values::<Entries>(&text),
+                "predecessor" => assert_same_values::<Predecessor>(&text),
                 "status" => assert_same_values::<ControlReply>(&text),
                 "volume-inspect-data" => assert_same_values::<DataFacts>(&text),
                 "volume-state" => assert_same_values::<VolumeState>(&text),
@@ -165,6 +169,12 @@ fn the_failover_history_is_unchanged() {
     for path in in_each_release("state/moves") {
         assert_eq!(moves::text(&moves::read(&path).unwrap()), read_text(path));
     }
+}
+
+#[test]
+fn the_state_of_the_footprint_monitor_is_unchanged() {
+    assert_same_values::<Agreed>(&read_text("../0.6.0/state/default.agreed"));
+    assert_same_values::<Learned>(&read_text("../0.6.0/state/default.learned"));
 }
 
 #[test]
