@@ -330,7 +330,7 @@ mod tests {
             let mut guest = ControlConnection::as_uid(ours, uid);
             let endless =
                 tokio::spawn(async move { while theirs.write_all(&[b'a'; 4096]).await.is_ok() {} });
-            let error = guest.first_line().await.unwrap_err();
+            let error = guest.line().await.unwrap_err();
             assert!(
                 error.to_string().contains(&format!("{most} bytes at most")),
                 "{error}"

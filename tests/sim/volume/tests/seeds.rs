@@ -35,13 +35,6 @@ fn invariants_hold_in_every_profile() {
 }
 
 #[test]
-fn one_run_of_each_profile_passes() {
-    for profile in profile::all() {
-        assert_eq!(run(&profile, 1, false).broken, None, "{}", profile.name);
-    }
-}
-
-#[test]
 fn a_seed_replays_exactly() {
     let profile = &profile::all()[0];
     assert_eq!(run(profile, 7, true).trace, run(profile, 7, true).trace);
