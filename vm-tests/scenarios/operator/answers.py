@@ -9,7 +9,7 @@ def answer(node) -> tuple[int, str]:
     """As somebody at a terminal gets it: the exit status, and what comes before the table; a second more or less is the same."""
     status, text = node.execute("script -qec 'hotspare status' /dev/null")
     text = re.sub(r"\x1b\[[0-9;]*m|\r", "", text).split("\n  node")[0]
-    return status, re.sub(r"[0-9:.]{8}|[0-9.]+ s\b", "N", text)
+    return status, re.sub(r"[0-9:.]{8}|(in )?[0-9.]+ s\b|\bnow\b", "N", text)
 
 
 def all_say(status: int, *words: str) -> str:
@@ -60,7 +60,7 @@ with subtest("moves are paused"):
     all_say(0, "default runs on alpha, and beta can take over")
 
 with subtest("it fails on both nodes: it runs nowhere, and the last line is what brings it back"):
-    alpha.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
+    alpha.fail("touch /run/broken; systemctl reset-failed nginx.service; systemctl restart nginx.service")
     text = all_say(1, "no standby: default runs on beta", "nginx.service failed on alpha")
     assert "alpha -> beta, nginx.service failed, units started within" in beta.succeed("hotspare status || true")
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")

@@ -283,7 +283,7 @@ impl Evidence {
         };
         if self.services.iter().any(is_working) {
             Activity::Working
-        } else if probe.fails_with(Errno::EPROTO) {
+        } else if probe.fails_with(Errno::EPROTO) || self.busy_since(probe).is_some() {
             Activity::Answering
         } else {
             Activity::Idle

@@ -36,7 +36,7 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
     Idle,
-    /// It answers its probe with an error, and may serve other requests.
+    /// It answers its probe with an error or has clients, so it may serve other requests.
     Answering,
     /// It uses the processor.
     Working,

@@ -20,6 +20,8 @@ const DELAY_MIN: Duration = Duration::from_secs(2);
 const DELAY_MAX: Duration = Duration::from_secs(16);
 /// After this time, the scans of the units show the result of a restart.
 const SCAN_LAG: Duration = Duration::from_secs(3);
+/// On a busy node, systemd's signals can arrive this long after the report of a failure.
+const SIGNAL_LAG: Duration = Duration::from_secs(5);
 /// A fault is unrelated to the one that has moved the group once the group has been healthy for this long.
 const CALM_TIME: Duration = Duration::from_secs(600);
 /// The failed state of units is reset when the group has been healthy on another node for this long.
@@ -361,10 +363,12 @@ impl FailureTracker {
             restart_at: None,
             was_excused: false,
         };
-        if matches!(
-            self.judge(&failure, supervisor, view),
-            None | Some(Action::Move)
-        ) {
+        if !self.awaits_states(&failure, supervisor, view)
+            && matches!(
+                self.judge(&failure, supervisor, view),
+                None | Some(Action::Move)
+            )
+        {
             return self.hand_over(supervisor, view);
         }
         self.restarting
@@ -373,6 +377,27 @@ impl FailureTracker {
             Some(pending) => pending.units.append(&mut failure.units),
             None => self.pending = Some(failure),
         }
+    }
+
+    /// Returns whether the report of a failure has overtaken the states of the units, which may explain it.
+    fn awaits_states(
+        &self,
+        failure: &PendingFailure,
+        supervisor: &Supervisor,
+        view: &View,
+    ) -> bool {
+        let age = view.now.longest_since(failure.since);
+        let mut services = failure
+            .units
+            .keys()
+            .filter_map(|unit| supervisor.service(unit));
+        age < SIGNAL_LAG
+            && view.may_restart()
+            && services.any(|service| {
+                service.is_active()
+                    && service.age(view.instant) > age
+                    && supervisor.faulty_units().all(|unit| *unit != service.unit)
+            })
     }
 
     /// Returns the strongest action that the policy has for one of the failed units.
@@ -422,6 +447,10 @@ impl FailureTracker {
         let Some(mut pending) = self.pending.take() else {
             return;
         };
+        if self.awaits_states(&pending, supervisor, view) {
+            self.pending = Some(pending);
+            return;
+        }
         match self.judge(&pending, supervisor, view) {
             None => return,
             Some(Action::Move) => {
