@@ -9,6 +9,8 @@ import time
 from false_alarms import status_alarms
 from nspawn import Nspawn
 
+from soak import processes
+from soak.bounds import SWITCHOVER, Allowance
 from soak.site import CONFIG, Site
 
 SETTLE_SECONDS = 110
@@ -35,6 +37,10 @@ def complaints(node: Nspawn) -> list[str]:
     return [it for it in status_alarms(status) + status["notes"] + failed if not re.search("fanotify is unavailable|waited for a CPU", it)]
 
 
+def missing_writes(acknowledged: set[int], node: Nspawn, directory: str = "/srv/store") -> set[int]:
+    return acknowledged - set(map(int, re.findall(r" (\d+)\n", node.succeed(f"cat {directory}/log"))))
+
+
 class Oracle:
     def __init__(self, site: Site) -> None:
         self.site = site
@@ -47,10 +53,12 @@ class Oracle:
     def begin(self) -> None:
         self.began = time.time()
         self.terms = self._terms()
-        self.failures = {group: client.failures for group, client in self.site.clients.items()}
+        self.outages: dict[str, float] = {}
+        self.site.allowed = Allowance()
+        self.site.were_active.clear()
         self.site.overlaps.clear()
 
-    def settle(self, disturbed: set[str], seconds: float = SETTLE_SECONDS) -> list[str]:
+    def settle(self, seconds: float = SETTLE_SECONDS) -> list[str]:
         """Waits until no node complains, and runs each advised command once. Returns the lasting complaints."""
         began = time.monotonic()
         tried: set[str] = set()
@@ -65,30 +73,43 @@ class Oracle:
                     if advice[0].endswith("sync"):
                         tried.clear()  # until now, a switchover has met another configuration
                     tried.add(advice[0])
-                    disturbed.add(advice[0].split()[-1])
+                    self.site.allowed.interrupt(advice[0].split()[-1:], SWITCHOVER)
                     node.execute(advice[0])
                     break
             time.sleep(1)
         return [f"{node.name}: {text}" for node, text in found]
 
-    def judge(self, disturbed: set[str], seconds: float = SETTLE_SECONDS) -> list[str]:
-        """Returns the surprises since `begin`. The groups in `disturbed` may have been interrupted."""
+    def judge(self, seconds: float = SETTLE_SECONDS) -> list[str]:
+        """Returns the surprises since `begin`."""
         site = self.site
         site.await_service()
-        found = self.settle(disturbed, seconds)
+        found = self.settle(seconds)
         site.await_service()
         site.database.assert_has_all(site.holders("default")[0])
-        acknowledged = set(map(str, site.clients["store"].answered))
-        if missing := acknowledged - set(site.holders("store")[0].succeed("cat /srv/store/log").split()):
+        if missing := missing_writes(site.acknowledged(), site.holders("store")[0]):
             found.append(f"{len(missing)} acknowledged writes are missing")
         found += [f"{group} was active twice" for group in site.overlaps]
+        running = processes.running(site.candidates)
+        found += [f"{group} does not run where its address is" for group, nodes in running.items() if nodes != set(site.holders(group))]
+        found += self._long_outages()
 
         interrupted = {group for group, epoch in self._terms().items() if epoch != self.terms.get(group, epoch)}
-        interrupted |= {group for group, client in site.clients.items() if client.failures != self.failures.get(group, client.failures)}
-        found += [f"{group} was disturbed" for group in interrupted - disturbed]
+        interrupted |= {group for group, client in site.clients.items() if max(client.failures, default=0) > site.allowed.began}
+        found += [f"{group} was disturbed" for group in interrupted - site.allowed.disturbed]
         if len({node.succeed(f"cat {CONFIG}") for node in site.nodes}) > 1:
             found.append("the configurations differ")
         return found + [f"{node.name}: {text}" for node in site.nodes for text in self._growth(node)]
+
+    def _long_outages(self) -> list[str]:
+        site = self.site
+        replies = {group: [reply.answered for reply in client.replies] for group, client in site.clients.items()}
+        replies["default"] = [commit.time for commit in site.database.commits(site.database.client)]
+        self.outages = {group: site.allowed.longest_outage(group, times) for group, times in replies.items()}
+        return [
+            f"{group} did not answer for {seconds:.1f} s, but the limit is {site.allowed.limit(group)} s"
+            for group, seconds in self.outages.items()
+            if seconds > site.allowed.limit(group)
+        ]
 
     def _growth(self, node: Nspawn) -> list[str]:
         warnings = int(node.succeed(f"journalctl -q -p warning --since @{self.began:.0f} | wc -l"))

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import socket
 import tempfile
 import threading
 import time
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import first
@@ -18,62 +16,34 @@ from databases.replicated_postgresql import Postgresql
 from fixtures.upgrade import RollingUpgrade
 from nspawn import Nspawn, sh
 
+from soak import processes
+from soak.bounds import BUDGET, Allowance
+from soak.services import FILES, Client
+
 CONFIG = "/etc/hotspare/cluster.kdl"
-SETUP = "hotspare setup alpha beta witness --witness witness"
+SETUP = f"hotspare setup alpha beta witness --witness witness --outage-budget {BUDGET}s"
 ADDRESSES = {"default": "192.0.2.100", "web": "192.0.2.101", "store": "192.0.2.102"}
-FILES = DEVICE_FILES | {
-    "etc/ledger.conf": "",
-    "srv/store/log": "",
-    "etc/systemd/system/ledger.service": "[Service]\nExecStart=/usr/bin/perl /usr/local/lib/ledger\nRestart=on-failure\n",
-    "usr/local/lib/ledger": r"""use IO::Socket::INET;
-$SIG{PIPE} = 'IGNORE';
-open my $log, '>>', '/srv/store/log' or die $!;
-my $server = IO::Socket::INET->new(LocalPort => 9000, Listen => 64, ReuseAddr => 1) or die $!;
-while (my $peer = $server->accept) {
-    $peer->sockopt(SO_RCVTIMEO, pack 'qq', 1, 0);
-    <$peer> =~ /(\d+)\n/ or next;
-    syswrite $log, " $1\n" and $log->sync or die $!;
-    print $peer "stored\n";
-}
-""",
-}
-
-
-@dataclass
-class Client:
-    """Sends numbered requests, and records those that get a reply."""
-
-    address: str
-    port: int
-    answered: list[int] = field(default_factory=list)
-    failures: int = 0
-
-    def run(self, is_over: threading.Event) -> None:
-        for number in itertools.count():
-            if is_over.wait(0.2):
-                return
-            reply = b""
-            with contextlib.suppress(OSError), socket.create_connection((self.address, self.port), 2.5) as server:
-                server.settimeout(6)  # a volume waits for a lost replica
-                server.sendall(b"GET /%d\n" % number)
-                reply = server.recv(99)
-            if reply:
-                self.answered.append(number)
-            else:
-                self.failures += 1
+# How long a wait outlasts the event's limit, so that the event can finish and the oracle can report the real outage.
+OVERTIME = 45
 
 
 class Site:
-    def __init__(self, nodes: list[Nspawn], spare: Nspawn, client: Nspawn) -> None:
-        """Sets up the database and the volume with the previous release."""
+    def __init__(self, nodes: list[Nspawn], spare: Nspawn, client: Nspawn, release: str | None = None) -> None:
+        """Sets up the database and the volume with `release`, or else with the version under test."""
         self.nodes = nodes
         self.spare = spare
-        self.release = RollingUpgrade("0.5.0", *nodes)
+        self.release = RollingUpgrade(release, *nodes) if release else None
         self.candidates = nodes[:2]
         self.is_over = threading.Event()
         self.overlaps: set[str] = set()
+        self.were_active: set[tuple[str, Nspawn]] = set()
+        self.reinstalled: Nspawn | None = None
+        """It runs its own services until it has joined again."""
+        self.allowed = Allowance()
+        self.discarded: set[int] = set()
+        """The writes that restoring a backup has undone."""
         self.clients: dict[str, Client] = {}
-        for node, (path, text) in itertools.product(self.candidates, FILES.items()):
+        for node, (path, text) in itertools.product(self.candidates, (DEVICE_FILES | FILES).items()):
             (node.root / path).parent.mkdir(parents=True, exist_ok=True)
             (node.root / path).write_text(text)
 
@@ -89,15 +59,17 @@ class Site:
 
         self.database.create(nodes[0])
         nodes[0].succeed(
-            "systemctl start ledger",
-            f"{self.database.setup} --witness witness",
+            "systemctl start ledger front",
+            f"{self.database.setup} --witness witness --outage-budget {BUDGET}s",
             # Growing a mounted ext4 needs a capability that many containers lack.
-            f"{SETUP} --group store --address {ADDRESSES['store']}/24 --unit ledger.service --data /srv/store --size 320M --format xfs",
+            f"{SETUP} --group store --address {ADDRESSES['store']}/24 --unit ledger.service --unit front.service --data /srv/store --size 320M --format xfs",
         )
         self.database.start_writer(client, ADDRESSES["default"])
         sh("ip", "address", "replace", "192.0.2.250/24", "dev", "br1")
         self.add_client("store", 9000)
         threading.Thread(target=self._watch, daemon=True).start()
+        nodes[0].wait_until_succeeds("hotspare status")
+        self.await_service()
 
     def add_client(self, group: str, port: int) -> None:
         self.clients[group] = Client(ADDRESSES[group], port)
@@ -105,6 +77,7 @@ class Site:
 
     def reinstall(self, node: Nspawn) -> None:
         """Gives a node that is off its disk from before `setup`, with the version under test."""
+        self.reinstalled = node
         disk = Path(tempfile.mkdtemp(dir=node.root.parent))
         (disk / "work").mkdir()
         sh("cp", "-a", str(node.root.with_name("image")), str(disk / "upper"))
@@ -121,17 +94,31 @@ class Site:
                     found.append(node)
         return found
 
+    def standby(self, group: str) -> Nspawn:
+        return next(node for node in self.candidates if node not in self.holders(group))
+
+    def acknowledged(self) -> set[int]:
+        return {reply.number for reply in self.clients["store"].replies} - self.discarded
+
+    def _active(self) -> dict[str, set[Nspawn]]:
+        """Returns the nodes that have each group's address or run one of its processes."""
+        running = processes.running([node for node in self.candidates if node is not self.reinstalled])
+        return {group: running.get(group, set()) | set(self.holders(group)) for group in ADDRESSES}
+
     def _watch(self) -> None:
         while not self.is_over.wait(0.1):
-            # The second reading rules out a handover between the two nodes' tables.
-            self.overlaps |= {group for group in ADDRESSES if len(self.holders(group)) > 1 and len(self.holders(group)) > 1}
+            for group, nodes in self._active().items():
+                self.were_active.update((group, node) for node in nodes)
+                # The second reading rules out a handover during the first.
+                if len(nodes) > 1 and len(self._active()[group]) > 1:
+                    self.overlaps.add(group)
 
     def await_service(self) -> None:
-        """Waits for a new reply to every client."""
-        deadline = time.monotonic() + 45
+        """Waits until every client has a reply to a new request."""
+        began = time.monotonic()
         for group, client in self.clients.items():
-            count = len(client.answered)
-            while len(client.answered) == count:
-                assert time.monotonic() < deadline, f"the client of {group} is not served"
+            seconds = self.allowed.limit(group) + OVERTIME
+            while not client.replies or client.replies[-1].asked < began:
+                assert time.monotonic() < began + seconds, f"the client of {group} is not served after {seconds} s"
                 time.sleep(0.05)
         self.database.await_commits()
