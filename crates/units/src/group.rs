@@ -36,14 +36,11 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
 
     let data_units = group.data_units();
     for (n, unit) in group.units.iter().enumerate() {
-        let earlier = if n == 0 {
-            &data_units
-        } else {
-            &group.units[n - 1..n]
-        };
+        // `After=` does not reach across a unit that is inactive, so each one must name the storage itself.
+        let earlier = [&data_units, &group.units[n.saturating_sub(1)..n]].concat();
         files.insert(
             drop_in_path(unit),
-            member_drop_in(group, unit, MemberKind::Essential, earlier),
+            member_drop_in(group, unit, MemberKind::Essential, &earlier),
         );
     }
     for (unit, kind) in members {
