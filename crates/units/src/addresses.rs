@@ -150,6 +150,7 @@ fn address_unit(group: &UnitNames, first: usize) -> UnitFile {
         .back_off(2)
         .set("WatchdogSec", group.watchdog(false).as_secs())
         .stop_timeout(5)
+        .set("LimitMEMLOCK", "infinity")
         .no_oom_kill()
         .confine("CAP_NET_ADMIN CAP_NET_RAW")
         .sandbox()

@@ -3,7 +3,7 @@
 from machine_leads import SLOW, machine_leads, turns
 from manual_pair import epoch
 
-UNITS = ("hotspare-leased", "hotspare-arbiter", "hotspare-heartbeat")
+UNITS = ("hotspare-leased", "hotspare-arbiter", "hotspare-heartbeat", "cluster-address-1")
 
 
 def main_pid(unit):
