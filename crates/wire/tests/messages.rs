@@ -6,8 +6,8 @@ mod common;
 use common::bytes;
 use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{
-    FenceProof, FromVoter, LiveLease, Pause, PeerMessage, Refusal, SendTime, SwitchoverReply,
-    ToVoter, VoterMessage,
+    FenceProof, FromVoter, Leave, LiveLease, Pause, PeerMessage, Refusal, SendTime,
+    SwitchoverReply, ToVoter, VoterMessage,
 };
 use hotspare_core::voter::Register;
 use hotspare_core::{
@@ -268,6 +268,14 @@ fn messages_between_lease_clients() {
                 incarnation: incarnation_id(7),
             }),
         ),
+    ]);
+}
+
+#[test]
+fn stages_of_a_shutdown() {
+    pinned(vec![
+        ("x50 x00", FrameBody::Leave(Leave::Soon)),
+        ("x50 x01", FrameBody::Leave(Leave::Now)),
     ]);
 }
 
