@@ -52,7 +52,7 @@ pub fn main() -> ExitCode {
             FenceCommand::Reboot { target } => {
                 let node = fence_target(&config, target, &me()?.name)?;
                 match off(&config, node)? {
-                    Exit::Done => on(&config, node),
+                    Exit::Done if !is_powering_off() => on(&config, node),
                     other => Ok(other),
                 }
             }
@@ -267,6 +267,12 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
     ];
     log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
     Ok(Exit::Done)
+}
+
+/// Returns whether this machine is being switched off. Its peer then stays off too.
+fn is_powering_off() -> bool {
+    hotspare_os::systemctl::read("list-jobs --no-legend", &["poweroff.target", "halt.target"])
+        .is_ok_and(|jobs| jobs.contains(".target"))
 }
 
 fn on(config: &Config, node: &Node) -> Result<Exit> {
