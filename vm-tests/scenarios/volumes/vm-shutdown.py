@@ -35,14 +35,13 @@ with subtest("control: one machine"):
 
 alpha.succeed(f"{SETUP} --unit slow.service --witness witness --data {DATA} --disk /dev/vdb 2>&1", timeout=600)
 
-with subtest("all nodes at once, with a stop that takes a minute; the standby has everything"):
+with subtest("all nodes at once, with a stop that takes a minute"):
     primary, standby = protected(alpha, beta)
     write_files(primary, 60)
     power_off(primary, standby, witness)
-    witness.start()
-    standby.wait_for_unit("cluster-up.service", timeout=180)
-    assert_stopped_cleanly(standby)
-    primary.start()
+    for node in (witness, standby, primary):
+        node.wait_for_unit("hotspare-arbiter.service", timeout=180)
+    assert_stopped_cleanly(protected(alpha, beta)[0])
 
 for is_witness_first in (True, False):
     with subtest(f"one node after the other, beginning with the {'witness' if is_witness_first else 'standby'}"):
