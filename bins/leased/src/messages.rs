@@ -358,6 +358,9 @@ impl MessageContext<'_> {
                     describe(self.restrictions)
                 )
             }
+            StopReason::VotersLeaving => {
+                "the voters are shutting down, and this node cannot be pinned".into()
+            }
             StopReason::NoLongerStandby => "this node was named as successor \
                  but is no longer a standby"
                 .into(),

@@ -1,9 +1,11 @@
-//! Lets voters shut down without costing the holder its lease (S1 to S3).
+//! Lets voters shut down without costing the holder its lease (S1 to S4).
 //!
-//! A leaving voter asks until the holder dismisses it. If the holder cannot spare that vote, it first pins itself.
+//! A leaving voter asks until the holder dismisses it. If the holder cannot spare that vote, it first pins itself,
+//! or else stops the group while it still has the lease.
 
+use super::handover::PendingStop;
 use super::view::VoterView;
-use super::{Lease, Phase};
+use super::{Lease, Phase, StopReason};
 use crate::id::NodeId;
 use crate::message::{Leave, ToVoter};
 use crate::time::Timestamp;
@@ -11,6 +13,8 @@ use std::time::Duration;
 
 /// A request that has not been repeated for this long has ended.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(1);
+/// A holder that is not pinned after this long cannot be, for example because it is not a voter.
+const PIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The request of a voter that is shutting down. It is kept until that voter has returned.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +76,33 @@ impl Lease {
             self.now.any_past(departure.pin_at()) && !self.keeps_majority(&departure)
         };
         !self.is_suspended() && self.departures().any(|(_, departure)| is_due(departure))
+    }
+
+    /// Stops the group if no pin lets a voter leave, and that voter can wait for the stop (S4).
+    pub(super) fn consider_departures(&mut self) {
+        let now = self.now;
+        let is_blocked = |departure: Departure| {
+            departure.leave == Leave::Soon
+                && now.any_past(departure.pin_at())
+                && !self.can_spare(&departure)
+        };
+        let is_due = self.config.automatic
+            && !self.is_suspended()
+            && self
+                .departures()
+                .any(|(_, departure)| is_blocked(departure));
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        if !is_due || !held.claimed || held.ending.is_some() {
+            held.pin_due_since = None;
+        } else if now.any_past(held.pin_due_since.get_or_insert(now).plus(PIN_TIMEOUT)) {
+            self.begin_ending(PendingStop {
+                why: StopReason::VotersLeaving,
+                successor: None,
+                asked_by: None,
+            });
+        }
     }
 
     /// Lists the current requests that do not wait for the end of this term.

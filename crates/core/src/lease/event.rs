@@ -141,6 +141,8 @@ pub enum StopReason {
     UplinkLost { to: NodeId },
     /// This node fails an eligibility check, and that one is eligible.
     Restricted { to: NodeId },
+    /// A majority of the voters is about to be lost to a shutdown, and this node cannot be pinned.
+    VotersLeaving,
     /// Named as successor, but no longer willing.
     NoLongerStandby,
 }

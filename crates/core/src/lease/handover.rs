@@ -145,6 +145,10 @@ impl Lease {
             }
             (None, GateOutcome::Stopped) => self.back_off(self.config.hold_down, false),
             (None, _) => self.note_interrupted(lease_term.value.epoch),
+            _ if why == StopReason::VotersLeaving => {
+                self.note_interrupted(lease_term.value.epoch);
+                self.back_off(self.config.hold_down, false); // the voters are not gone yet
+            }
             _ => {}
         }
 

@@ -90,6 +90,8 @@ pub(super) struct Held {
     pub ending: Option<PendingStop>,
     /// When to repeat the stop request.
     pub yield_again: Timestamp,
+    /// Since when a voter has waited for a pin (S4).
+    pub pin_due_since: Option<Timestamp>,
 }
 
 impl Held {
@@ -110,6 +112,7 @@ impl Held {
             renews_early: false,
             read_sent: None,
             was_suspended: false,
+            pin_due_since: None,
             stale: BTreeSet::new(),
             refreshed: Ballot::default(),
             solo_acks: None,
@@ -383,6 +386,7 @@ impl Lease {
         self.consider_refresh();
         self.consider_failback();
         self.consider_uplink();
+        self.consider_departures();
     }
 
     /// Sends a renewal if one is due. A suspended holder first reads a majority. If it could send but not receive, its

@@ -1,4 +1,4 @@
-//! Voters that shut down (S1 to S3).
+//! Voters that shut down (S1 to S4).
 
 use super::fixture::*;
 use super::pin::{THREE, WITNESS, has_fenced, settings, start};
@@ -112,4 +112,17 @@ fn s3_an_absent_candidate_of_an_older_release_prevents_the_pin() {
     cluster.partitioned.insert(WITNESS);
     cluster.run(5000);
     assert_eq!(cluster.primary_node(), None);
+}
+
+#[test]
+fn s4_a_holder_that_cannot_be_pinned_stops_while_it_has_the_lease() {
+    for can_be_pinned in [true, false] {
+        let mut cluster = healthy();
+        holder(&mut cluster).note_mark_reader(B, can_be_pinned);
+        cluster.partitioned.insert(B);
+        ask(&mut cluster, &[(WITNESS, Soon)], 9000);
+        assert_eq!(cluster.phase(A), PhaseName::Held);
+        ask(&mut cluster, &[(WITNESS, Soon)], 2000);
+        assert_eq!(cluster.phase(A) == PhaseName::Held, can_be_pinned);
+    }
 }
