@@ -268,6 +268,29 @@ fn faults_outside_any_group_reach_every_renderer() {
 }
 
 #[test]
+fn a_faulty_start_shows_what_is_tried_next() {
+    let next = "the group moves to beta in 20 s";
+    let mut s = healthy();
+    report(&mut s, 0).condition = Condition::Starting;
+    reason(&mut s, 0, Cause::ServiceFault, next);
+    let screen = render(&s);
+    assert!(screen.contains("is starting on alpha"), "{screen}");
+    assert!(screen.contains(next), "{screen}");
+
+    fail(&mut s, "a.service (exit-code)");
+    report(&mut s, 0).condition = Condition::Starting;
+    reason(&mut s, 0, Cause::Backoff, next);
+    let screen = render(&s);
+    for text in [
+        "has failed on alpha",
+        next,
+        "`journalctl -u a.service` and fix the cause; it is restarted automatically",
+    ] {
+        assert!(screen.contains(text), "{screen}");
+    }
+}
+
+#[test]
 fn an_unreadable_configuration_is_unknown() {
     let verdict = super::assessment::without_configuration("permission denied");
     assert_eq!(verdict.grade().exit() as usize, 1);

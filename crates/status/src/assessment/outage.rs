@@ -240,6 +240,24 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
     let name = &state.group.name;
     let switchover = switchover_command(name);
     if let Some(node) = state.with(CandidateCondition::Starting).next() {
+        // The node's summary is too short for a fault and for what is tried next.
+        let faults = node.faults().into_iter();
+        if node.has(Cause::Backoff)
+            && let Some(finding) = service_failure(
+                snapshot,
+                state,
+                &format!("{name} has failed on {}", node.name),
+            )
+        {
+            let others = faults.filter(|it| it.cause != Cause::UnitStopped);
+            return finding.because(others.map(|it| it.text));
+        }
+        let reasons = if node.has(Cause::ServiceFault) {
+            faults.map(|it| it.text).collect()
+        } else {
+            vec![node.state.clone()]
+        };
+
         let away = state
             .with(CandidateCondition::Ready)
             .next()
@@ -250,10 +268,7 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
             away.unwrap_or_default()
         );
         let finding = finding!(Starting, "{name} is starting on {}", node.name);
-        return finding
-            .on(&node.name)
-            .because([node.state.clone()])
-            .advise([action]);
+        return finding.on(&node.name).because(reasons).advise([action]);
     }
 
     let since = state
@@ -328,7 +343,8 @@ pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> O
     });
 
     let is_stopping = state.with(CandidateCondition::Stopping).next().is_some();
-    let then = match state.primary() {
+    let starting = state.with(CandidateCondition::Starting).next();
+    let then = match state.primary().or(starting) {
         Some(_) => "; it is restarted automatically".into(),
         None if is_stopping => "; a failover waits until the group has stopped".into(),
         None => format!(
