@@ -39,7 +39,9 @@ use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::page::PageReader;
-use hotspare_ipc::{Client, ControlReply, ControlRequest, GateExit, StopProof, gate_files, mount_point};
+use hotspare_ipc::{
+    Client, ControlReply, ControlRequest, GateExit, StopProof, gate_files, mount_point,
+};
 use hotspare_os::invocation::LastInvocation;
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl::value;

@@ -332,12 +332,18 @@ impl Evidence {
             let mut failing = self.probes.iter().filter(|it| it.failing_since.is_some());
             return failing.any(|it| is_suspect(&it.unit));
         };
+        // A server that runs and answers its clients, if only with errors, has a different fault.
+        let is_answering = |stall: &Stall| {
+            stall.symptom == Symptom::Occupied
+                && probe.fails_with(Errno::EPROTO)
+                && Rule::ErrorsAreNoCrash.applies()
+        };
         let mut services = self.services.iter().filter(|it| is_suspect(&it.unit));
         !self.has_passed(probe)
             && services.any(|service| {
                 !service.is_active()
                     || is_after(service.left, self.began)
-                    || self.stalls_of(service).next().is_some()
+                    || !self.stalls_of(service).all(is_answering)
             })
     }
 

@@ -3,6 +3,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     ReturnsToUntriedNode,
+    ErrorsAreNoCrash,
     TakesTurns,
     TriesOldestFirst,
     EndsBackoff,

@@ -41,6 +41,10 @@ enum Event {
         node: usize,
         unit: usize,
     },
+    Misconfigure {
+        node: usize,
+        unit: usize,
+    },
     Repair {
         node: usize,
         unit: usize,
@@ -131,7 +135,14 @@ impl Run {
                 nodes[node].machine.processes[unit].service.requested = Some(now)
             }
             Event::Break { node, unit } => nodes[node].machine.processes[unit].is_broken = true,
-            Event::Repair { node, unit } => nodes[node].machine.processes[unit].is_broken = false,
+            Event::Misconfigure { node, unit } => {
+                nodes[node].machine.processes[unit].is_misconfigured = true
+            }
+            Event::Repair { node, unit } => {
+                let process = &mut nodes[node].machine.processes[unit];
+                process.is_broken = false;
+                process.is_misconfigured = false;
+            }
             Event::BackendDown(is_down) => site.is_backend_down = is_down,
             Event::VolumeFull(is_full) => site.is_volume_full = is_full,
             Event::Migration { seconds, is_idle } => {
@@ -229,6 +240,20 @@ impl Run {
         self.break_some_standbys(unit);
         self.inject(Event::Kill { unit });
         self.recovers_within(30)
+    }
+
+    /// The standbys answer with errors. Until its start timeout, such a service may be warming up.
+    fn crash_beside_misconfigured_standbys(&mut self, unit: usize) -> Verdict {
+        self.wait(610, 620)?; // earlier faults are forgotten
+        for node in 0..self.nodes() {
+            if node != self.cluster.primary {
+                self.inject(Event::Misconfigure { node, unit });
+            }
+        }
+        self.inject(Event::Kill { unit });
+        let timeouts = self.site().units.iter().map(|it| it.start_timeout);
+        let attempt = timeouts.max().unwrap().as_secs().min(BUSY_TIMEOUT) + 10;
+        self.recovers_within(attempt * (self.nodes() as u64 - 1))
     }
 
     fn hang(&mut self) -> Verdict {
@@ -353,7 +378,8 @@ impl Run {
     fn repair_all(&mut self) {
         for node in 0..self.nodes() {
             for unit in 0..self.site().units.len() {
-                if self.cluster.nodes[node].machine.processes[unit].is_broken {
+                let process = &self.cluster.nodes[node].machine.processes[unit];
+                if process.is_broken || process.is_misconfigured {
                     self.inject(Event::Repair { node, unit });
                 }
             }
@@ -365,7 +391,11 @@ impl Run {
         for _ in 0..3 {
             let unit = self.pick(self.site().units.len());
             let helper = self.site().units.iter().position(|it| it.port.is_none());
+            let is_probed = self.site().probed == Some(unit);
             match (self.rng.below(11), helper) {
+                (0 | 10, _) if is_probed && self.rng.one_in(2) => {
+                    self.crash_beside_misconfigured_standbys(unit)
+                }
                 (0, _) => self.crash(unit),
                 (1, _) => self.backend_outage(),
                 (2, _) => self.migration(),
@@ -428,6 +458,7 @@ fn each_rule_is_needed() {
     let mut unneeded = Vec::new();
     for rule in [
         ReturnsToUntriedNode,
+        ErrorsAreNoCrash,
         TakesTurns,
         TriesOldestFirst,
         EndsBackoff,

@@ -54,6 +54,8 @@ pub struct Process {
     pub condition: Condition,
     /// It cannot start on this node.
     pub is_broken: bool,
+    /// It starts on this node, but answers with errors.
+    pub is_misconfigured: bool,
     pub loading: u64,
     starts: u64,
     cpu_time: u64,
@@ -148,7 +150,7 @@ impl Machine {
         }
         if process.is_broken {
             process.condition = Condition::Doomed;
-        } else if unit == site.app && site.is_backend_down {
+        } else if process.is_misconfigured || unit == site.app && site.is_backend_down {
             process.condition = Condition::Rejecting;
         }
     }
