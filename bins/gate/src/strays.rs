@@ -68,6 +68,12 @@ fn recover(request: &Recovery) -> Result {
             .unwrap_or_else(|failure| say_error!("{failure}"));
         return Ok(());
     }
+    if request.action == RecoveryAction::ResetFailed && !open_file(&request.group).exists() {
+        let members = members(&request.group)?;
+        let units = Vec::from_iter(members.iter().map(String::as_str));
+        systemd::run("reset-failed", &units).unwrap_or_else(|failure| say_error!("{failure}"));
+        return Ok(());
+    }
 
     let shown = systemd::show(&format!("{PROPERTIES},InvocationID"), &[unit])?;
     let is_replica =

@@ -83,6 +83,9 @@ with subtest("another member's probe does not hide a hang"):
 with subtest("while nothing serves, a repair on the standby has its effect within a minute"):
     serves("typo", alpha, by=repaired + 60)
 
+with subtest("a former primary keeps no failed unit"):
+    beta.wait_until_fails("systemctl is-failed killed")
+
 with subtest("a healthy member has stayed meanwhile, and moves once the unit is restarted on the repaired node"):
     t.assertEqual(epoch("minor"), 2)
     alpha.succeed("rm /run/minor.broken; systemctl restart minor")
