@@ -17,7 +17,7 @@ pub struct Standby {
 }
 
 /// Why a node has given up the group. It is empty if the node has not.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Attempt {
     pub epoch: u64,
     pub faulty_units: Vec<u32>,

@@ -81,6 +81,8 @@ pub struct Case {
     pub was_restarted: bool,
     /// A fresh start has failed on this node.
     pub has_failed_start: bool,
+    /// The unit had served before this fault, so this node is no worse than an untried one.
+    pub has_served: bool,
     pub successor: Option<Prospect>,
     pub others: Others,
 }
@@ -184,7 +186,12 @@ impl Case {
         let after =
             |wait: Duration| Some(wait.saturating_sub(self.faulty_for).max(self.certain_in()));
 
-        match (self.successor?, self.others) {
+        let successor = match self.successor? {
+            Prospect::Untried if self.has_returned && self.has_served => Prospect::Failed,
+            prospect => prospect,
+        };
+
+        match (successor, self.others) {
             (Prospect::Clean, _) => Some(self.certain_in()),
             _ if !self.has_failed_start => None,
             (Prospect::Untried, _) if !Rule::ReturnsToUntriedNode.applies() => None,
@@ -239,6 +246,7 @@ mod tests {
                 has_returned: true,
                 was_restarted: true,
                 has_failed_start: true,
+                has_served: false,
                 successor,
                 others,
             };

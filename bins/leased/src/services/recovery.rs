@@ -419,7 +419,11 @@ impl FailureTracker {
         };
         let is_current = failure.restart_at.is_none()
             || !self.is_manual_pair && failure.units.keys().all(is_down);
-        if failure.was_excused || !is_current {
+        let is_back = |unit: &String| {
+            supervisor.service(unit).is_some_and(|it| it.is_active())
+                && supervisor.faulty_units().all(|faulty| faulty != unit)
+        };
+        if failure.was_excused || !is_current || failure.units.keys().all(is_back) {
             holding.standbys.clear();
         }
         if self.is_manual_pair {

@@ -4,6 +4,7 @@
 pub enum Rule {
     ReturnsToUntriedNode,
     ErrorsAreNoCrash,
+    ServingIsNoFailedStart,
     TakesTurns,
     TriesOldestFirst,
     EndsBackoff,

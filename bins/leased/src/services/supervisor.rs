@@ -205,6 +205,7 @@ impl Supervisor {
     pub fn set_full_mount(&mut self, place: Option<String>, now: Instant) {
         if place.is_none() && self.term.full_mount.is_some() {
             self.term.freed_at = Some(now);
+            self.term.troubles.clear();
             self.discard_evidence(now);
         }
         self.term.full_mount = place;

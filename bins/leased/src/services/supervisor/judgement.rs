@@ -79,6 +79,15 @@ impl Supervisor {
         }
     }
 
+    /// Returns whether the fault has appeared only after the unit had served.
+    fn has_served(&self, unit: &str, fault: Fault) -> bool {
+        match fault {
+            Fault::Hung | Fault::Busy | Fault::Unanswered | Fault::Rejected => true,
+            Fault::Failed => self.service(unit).is_some_and(Service::was_killed),
+            Fault::CrashLoop | Fault::Died | Fault::Starting { .. } => false,
+        }
+    }
+
     /// Records the `units` for which this node gives up the group.
     pub fn note_departure(&mut self, units: &[&str], holding: &Holding, now: Instant) {
         let mut attempt = self.history.attempt.clone();
@@ -95,11 +104,15 @@ impl Supervisor {
         {
             let has_failed = self.service(unit).is_some_and(|it| it.failure.is_some());
             let findings = Vec::from_iter(self.term.findings.iter().filter(|it| it.unit == unit));
+            // A fault that comes soon after a successful start may be a new one.
+            let is_proven = |fault| {
+                self.has_failed_start(unit, fault, holding, now)
+                    && !(self.has_served(unit, fault) && Rule::ServingIsNoFailedStart.applies())
+            };
             let has_failed_start = if has_failed || findings.is_empty() {
-                self.has_failed_start(unit, Fault::Failed, holding, now)
+                is_proven(Fault::Failed)
             } else {
-                let mut faults = findings.iter().filter_map(|it| it.fault);
-                faults.any(|fault| self.has_failed_start(unit, fault, holding, now))
+                findings.iter().filter_map(|it| it.fault).any(is_proven)
             };
             attempt.add(unit, has_failed_start);
         }
@@ -143,7 +156,12 @@ impl Supervisor {
             if (self.term.full_mount.is_some() || was_full) && Rule::FullVolumeStays.applies() {
                 None
             } else if Rule::TriesOldestFirst.applies() {
-                standbys.min_by_key(|it| (prospect(it), it.attempt.epoch, !it.is_ready))
+                standbys.min_by_key(|standby| {
+                    // A node that cannot start another unit would only pass the group on.
+                    let is_broken = !standby.attempt.failed_starts.is_empty();
+                    let epoch = standby.attempt.epoch;
+                    (is_broken, prospect(standby), epoch, !standby.is_ready)
+                })
             } else {
                 standbys.min_by_key(|it| prospect(it))
             };
@@ -164,6 +182,7 @@ impl Supervisor {
             has_returned: self.has_returned(unit),
             was_restarted: self.restarted_at(unit).is_some(),
             has_failed_start: self.has_failed_start(unit, fault, holding, now),
+            has_served: self.has_served(unit, fault),
             successor: best.map(prospect),
             others: self.evidence.others(unit),
         };

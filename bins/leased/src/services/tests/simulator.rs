@@ -16,6 +16,8 @@ use machine::{Condition, Site, Unit};
 use std::time::Duration;
 
 const START_TIMEOUT: u64 = 30;
+/// Seeds with a fault soon after a recovery, or with a different fault on each node.
+const REGRESSIONS: [u64; 5] = [115, 473, 787, 901, 948];
 
 /// The violated property.
 type Verdict = Result<(), String>;
@@ -293,7 +295,11 @@ impl Run {
         self.inject(Event::Repair { node, unit });
         // Healthy units do not move on the chance of a repair that nothing can observe.
         if count > 1 || self.rng.one_in(3) {
+            let primary = self.cluster.primary;
             self.wait(2, 2)?;
+            if self.cluster.primary != primary {
+                self.wait(2, 2)?; // nothing tells a restart during a handover from systemd's own
+            }
             self.inject(Event::Restart { node, unit });
         }
         self.recovers_within(60)
@@ -444,10 +450,10 @@ fn simulate(seed: u64) -> Verdict {
 fn a_group_recovers_and_comes_to_no_harm() {
     let number = |name| Some(std::env::var(name).ok()?.parse::<u64>().expect(name));
     let seeds = match number("SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("SEEDS").unwrap_or(60),
+        Some(seed) => vec![seed],
+        None => Vec::from_iter((0..number("SEEDS").unwrap_or(60)).chain(REGRESSIONS)),
     };
-    let violations = Vec::from_iter(seeds.filter_map(|seed| simulate(seed).err()));
+    let violations = Vec::from_iter(seeds.into_iter().filter_map(|seed| simulate(seed).err()));
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 }
 
@@ -459,6 +465,7 @@ fn each_rule_is_needed() {
     for rule in [
         ReturnsToUntriedNode,
         ErrorsAreNoCrash,
+        ServingIsNoFailedStart,
         TakesTurns,
         TriesOldestFirst,
         EndsBackoff,

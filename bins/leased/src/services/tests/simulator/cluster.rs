@@ -195,8 +195,9 @@ impl Cluster {
 
     fn stop_role(&mut self, node: usize) -> [Input; 2] {
         self.log(format!(
-            "node {node} gives up for {}",
-            self.nodes[node].tracker.last_failure()
+            "node {node} gives up for {}, with {:x?}",
+            self.nodes[node].tracker.last_failure(),
+            self.nodes[node].supervisor.history.attempt
         ));
         self.interrupt(true, Vec::from_iter(0..self.site.units.len()));
         let now = self.instant();
