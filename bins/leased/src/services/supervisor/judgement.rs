@@ -336,6 +336,10 @@ impl Supervisor {
             return None;
         }
         let (case, plan, standby) = self.plan(finding, fault, holding, now);
+        // A standby that has just ended its backoff is briefly neither backing off nor ready.
+        if plan.action() == Action::Restart && self.successor(now).is_some() {
+            return Some(Action::Wait);
+        }
         Some(self.commit(unit, case, plan, standby, now))
     }
 
