@@ -11,9 +11,12 @@ pub struct Args {
     /// Time between two comparisons.
     #[arg(long, value_name = "SPAN", value_parser = parse_interval, required_unless_present = "install")]
     pub every: Option<Duration>,
-    /// Install the files that have arrived for this group (hotspare-files@.service).
+    /// Settle an unfinished change of this group's files (hotspare-files@.service).
     #[arg(long, value_name = "GROUP", conflicts_with = "every")]
     pub install: Option<String>,
+    /// Run the installer's job on standard input.
+    #[arg(long, hide = true, requires = "install")]
+    pub job: bool,
 }
 
 fn parse_interval(text: &str) -> Result<Duration, &'static str> {

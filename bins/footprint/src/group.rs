@@ -1,7 +1,8 @@
 //! Monitors one group. A primary sends its manifest, and each standby compares its own files with it.
 
 use super::manifest::{Assembler, Manifest};
-use super::sync::{FileSync, channel::MARK};
+use super::repairs::RepairWatch;
+use super::sync::{FileSync, channel::MARK, copy_command};
 use hotspare_config::Group;
 use hotspare_daemon::say_error;
 use hotspare_daemon::strip_controls;
@@ -9,7 +10,7 @@ use hotspare_footprint::accesses::Accesses;
 use hotspare_footprint::files::{self, Survey};
 use hotspare_footprint::learned::Learned;
 use hotspare_footprint::{
-    START_CHECK, UNIT, can_rehearse_on, is_replicated, load, save, state_file, versions,
+    START_CHECK, UNIT, can_rehearse_on, is_replicated, load, places, save, state_file, versions,
 };
 use hotspare_ipc::health::runs_here;
 use hotspare_ipc::{ControlReply, ControlRequest, moves};
@@ -58,6 +59,9 @@ pub struct GroupMonitor {
     sync: Option<FileSync>,
     /// The local files at the time of the last start check.
     checked: Entries,
+    repairs: RepairWatch,
+    /// The service is faulty on the primary.
+    awaits_repair: bool,
     /// The next round is due early, because it may confirm or clear a finding.
     pub is_unsettled: bool,
 }
@@ -75,7 +79,7 @@ impl GroupMonitor {
         if !group.sync_paths.is_empty() {
             self.sync
                 .get_or_insert_with(|| FileSync::new(group, me))
-                .refresh(&round.scope);
+                .refresh();
         }
         self.peers.retain(|name, _| group.candidates.contains(name));
         for name in group.candidates.iter().filter(|name| *name != me) {
@@ -110,7 +114,7 @@ impl GroupMonitor {
                     .map(|text| format!("{text} (hotspare drift)")),
             );
         }
-        self.is_unsettled |= !findings.faults.is_empty();
+        self.is_unsettled |= !findings.faults.is_empty() || std::mem::take(&mut self.awaits_repair);
 
         for text in findings.faults.iter_mut().chain(&mut findings.notices) {
             *text = strip_controls(text);
@@ -160,7 +164,7 @@ impl GroupMonitor {
             let entries = files::scan(&roots, &round.scope)?;
             let mut manifest = Manifest::new(roots, &entries);
             manifest.accepted = footprint.accepted;
-            manifest.versions = versions::of_group(group, &round.scope);
+            manifest.versions = versions::of_group(group, &round.scope)?;
             self.pages = manifest.pages();
             findings
                 .notices
@@ -226,7 +230,7 @@ impl GroupMonitor {
                 .as_ref()
                 .filter(|it| it.is_primary && !self.is_primary)
             {
-                if group.enforces_footprint && !state_file(group, "accepted").exists() {
+                if group.enforces_footprint && !state_file(&group.name, "accepted").exists() {
                     save(group, "accepted", &manifest.accepted)?;
                 }
 
@@ -236,7 +240,9 @@ impl GroupMonitor {
                 {
                     self.checked.clone_from(&entries);
                 }
-                let other_versions = versions::differences(&manifest.versions, scope);
+                let copied_at = self.sync.as_ref().and_then(FileSync::installed_at);
+                self.awaits_repair = self.repairs.check(group, name, &entries, copied_at);
+                let other_versions = versions::differences(&manifest.versions, scope)?;
                 notices.extend(
                     confirm(other_versions.into_iter().collect())
                         .map(|it| format!("differs from {name}: {it}")),
@@ -248,10 +254,18 @@ impl GroupMonitor {
                 let (lacking, other) = manifest
                     .differences(&entries, &footprint.accepted)
                     .into_iter()
-                    .filter(|path| !group.syncs(path))
-                    .partition(is_lacking);
+                    .filter(|path| !group.syncs(path) || places::is_ignored(Path::new(path)))
+                    .partition::<BTreeSet<_>, _>(is_lacking);
+                let is_new = |path: &String| !group.sync_paths.is_empty() && !group.syncs(path);
+                let follow = if lacking.iter().all(is_new) {
+                    " --follow"
+                } else {
+                    ""
+                };
+                let fix = copy_command(group, name, &BTreeSet::new());
                 faults.extend(
-                    confirm(lacking).map(|paths| format!("lacks {paths}, which {name} has")),
+                    confirm(lacking)
+                        .map(|paths| format!("lacks {paths}, which {name} has ({fix}{follow})")),
                 );
                 notices.extend(
                     confirm(other)
@@ -293,7 +307,7 @@ impl GroupMonitor {
         let mut faults = self.findings.faults.clone();
         if let Some(sync) = &mut self.sync {
             send.extend(sync.messages());
-            faults.extend(sync.faults().iter().map(|it| strip_controls(it)));
+            faults.extend(sync.faults().map(|it| strip_controls(it)));
         }
         let request = ControlRequest::Footprint {
             group: group.into(),

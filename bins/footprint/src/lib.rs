@@ -3,10 +3,12 @@
 mod args;
 mod group;
 mod manifest;
+mod repairs;
 mod sync;
 mod watch;
 
 use group::{GroupMonitor, Round};
+use hotspare_footprint::copy::sandbox;
 use hotspare_footprint::files::Survey;
 use hotspare_footprint::{UNITS_ONLY, monitor::REQUEST};
 use hotspare_os::{paths, prelude::*};
@@ -18,7 +20,7 @@ use watch::Watcher;
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while files are being copied.
-const TRANSFER_INTERVAL: Duration = Duration::from_millis(25);
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval while a finding or a change is unsettled.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -26,19 +28,22 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub fn main() -> std::process::ExitCode {
     hotspare_daemon::run(|args: args::Args| match args.every {
         Some(every) => monitor(every),
-        None => install(&args.install.unwrap_or_default()),
+        None => install(&args.install.unwrap_or_default(), args.job),
     })
 }
 
-fn install(name: &str) -> Result<Exit> {
-    let config =
-        hotspare_node::node::config().context(Exit::Config, "cannot load the configuration")?;
-    let group = config
-        .group(name)
-        .context(Exit::Config, format!("there is no group {name}"))?;
-    sync::install::run(group)
-        .context(Exit::IoErr, name)
-        .map(|()| Exit::Done)
+fn install(name: &str, is_job: bool) -> Result<Exit> {
+    let result = if is_job {
+        sandbox::serve(name)
+    } else {
+        let config =
+            hotspare_node::node::config().context(Exit::Config, "cannot load the configuration")?;
+        let group = config
+            .group(name)
+            .context(Exit::Config, format!("there is no group {name}"))?;
+        sandbox::undo(group)
+    };
+    result.context(Exit::IoErr, name).map(|()| Exit::Done)
 }
 
 /// Returns when the configuration and the packages last changed.

@@ -3,97 +3,118 @@
 //! Every candidate offers its files and reads the index of the others, so that both sides know when they last agreed.
 
 pub mod channel;
-pub mod install;
-mod merge;
+mod encoding;
+mod follow;
+mod local;
+mod starts;
 
-use super::group::{summarise, unreachable};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use super::group::unreachable;
 use channel::{Download, INDEX, Key, Message, Offer};
+use follow::Follower;
 use hotspare_config::Group;
-use hotspare_footprint::copy::{Replacement, order};
-use hotspare_footprint::tree::{self, Listing};
-use hotspare_footprint::{load, save, versions};
-use hotspare_ipc::health::runs_here;
-use hotspare_protocol::footprint::{Agreed, Tree};
+use hotspare_daemon::shell_quote;
+use hotspare_footprint::copy::merge::{self, Paths};
+use hotspare_footprint::copy::sandbox::{self, Lock};
+use hotspare_footprint::load;
+use hotspare_protocol::footprint::Entry;
 use hotspare_volume_steps::scope::LocalScope;
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+pub use local::change_time;
+use local::{LocalFiles, SETTLE_TIME};
+use starts::StartWatch;
+use std::collections::BTreeMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-/// A change is complete once no file has changed for this long.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// A problem is reported once it has lasted this long.
 const REPORT_AFTER: Duration = Duration::from_secs(15);
 /// A peer that has not replied, or files that have not settled, for this long are a problem.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Messages are exchanged quickly for this long after a transfer, which covers a slow turn of the peer.
 const BUSY_TIME: Duration = Duration::from_secs(3);
-
-#[derive(Default, Serialize, Deserialize)]
-struct Index {
-    /// This is the primary, and its files have not changed since.
-    may_follow: bool,
-    tree: Tree,
-    /// For each peer, the paths that have changed here since the two last agreed.
-    changed: BTreeMap<String, BTreeSet<String>>,
-}
+/// A peer learns of a new offer within this time.
+const NOTICE_TIME: Duration = Duration::from_secs(6);
 
 struct Peer {
     download: Download,
     heard: Instant,
     request: Option<Message>,
-    /// The two offers whose files were last found to be equal.
+    /// The two offers that were last compared without leaving anything to do.
     matched: Option<[u64; 2]>,
+    /// The result of the last comparison. It stands while a new index is on its way.
+    problems: Vec<String>,
 }
 
 pub struct FileSync {
     pub group: Group,
     me: String,
     key: Option<Key>,
-    agreed: Agreed,
-    index: Index,
+    files: LocalFiles,
     offer: Offer,
-    /// The files in the offer, and when they were last current.
-    offered: Option<(Listing, Instant)>,
-    /// The latest listing, and when it was first seen.
-    latest: (Listing, Instant),
     peers: BTreeMap<String, Peer>,
+    follower: Follower,
+    starts: StartWatch,
     busy_until: Instant,
     problems: Vec<String>,
     healthy_at: Instant,
     retry_at: Instant,
 }
 
+/// Returns the command that spreads the version of `paths` that `source` has. Without paths, it spreads all.
+pub fn copy_command(group: &Group, source: &str, paths: &Paths) -> String {
+    let mut command = format!("hotspare drift --copy-from {source}");
+    if group.name != "default" {
+        command += &format!(" --group {}", group.name);
+    }
+    let is_needed = |root: &&String| {
+        paths
+            .iter()
+            .any(|it| std::path::Path::new(it).starts_with(root))
+    };
+    let named = match paths.len() {
+        ..=2 => Vec::from_iter(paths),
+        _ => Vec::from_iter(group.sync_paths.iter().filter(is_needed)),
+    };
+    for path in named {
+        command += &format!(" {}", shell_quote(path));
+    }
+    command
+}
+
+/// Joins a problem and its fix. The problem is shortened so that the fix reaches the other nodes whole.
+pub fn with_fix(problem: &str, fix: &str) -> String {
+    let room = usize::from(u8::MAX).saturating_sub(fix.len() + "...; ".len());
+    if problem.len() <= room {
+        return format!("{problem}; {fix}");
+    }
+    format!(
+        "{}...; {fix}",
+        &problem[..problem.floor_char_boundary(room)]
+    )
+}
+
 impl FileSync {
     pub fn new(group: &Group, me: &str) -> Self {
         let now = Instant::now();
-        let peer = |name: &String| {
-            (
-                name.clone(),
-                Peer {
-                    download: Download::default(),
-                    heard: now,
-                    request: None,
-                    matched: None,
-                },
-            )
-        };
+        let mut peers = BTreeMap::new();
+        for name in group.candidates.iter().filter(|it| *it != me) {
+            let peer = Peer {
+                download: Download::default(),
+                heard: now,
+                request: None,
+                matched: None,
+                problems: Vec::new(),
+            };
+            peers.insert(name.clone(), peer);
+        }
         Self {
             group: group.clone(),
             me: me.into(),
             key: None,
-            agreed: Agreed::new(),
-            index: Index::default(),
+            files: LocalFiles::new(group, me),
             offer: Offer::default(),
-            offered: None,
-            latest: (Listing::default(), now),
-            peers: group
-                .candidates
-                .iter()
-                .filter(|it| *it != me)
-                .map(peer)
-                .collect(),
+            peers,
+            follower: Follower::default(),
+            starts: StartWatch::default(),
             busy_until: now,
             problems: Vec::new(),
             healthy_at: now,
@@ -101,12 +122,22 @@ impl FileSync {
         }
     }
 
-    pub fn faults(&self) -> &[String] {
-        if self.healthy_at.elapsed() < REPORT_AFTER {
-            &[]
-        } else {
-            &self.problems
-        }
+    fn all_problems(&self) -> impl Iterator<Item = &String> {
+        let of_peers = self.peers.values().flat_map(|peer| &peer.problems);
+        self.problems.iter().chain(of_peers)
+    }
+
+    pub fn faults(&self) -> impl Iterator<Item = &String> {
+        let is_lasting = self.healthy_at.elapsed() >= REPORT_AFTER;
+        let lasting = self
+            .all_problems()
+            .take(if is_lasting { usize::MAX } else { 0 });
+        self.starts.report.iter().chain(lasting)
+    }
+
+    /// Returns when the monitor last changed files.
+    pub fn installed_at(&self) -> Option<SystemTime> {
+        self.files.installed_at
     }
 
     pub fn is_busy(&self) -> bool {
@@ -114,9 +145,8 @@ impl FileSync {
     }
 
     /// Reads the versions again, and compares all files at the next turn.
-    pub fn refresh(&mut self, scope: &LocalScope) {
-        self.index.tree.versions = versions::of_group(&self.group, scope);
-        self.offer.id = 0;
+    pub fn refresh(&mut self) {
+        self.files.expire_versions();
         self.peers.values_mut().for_each(|it| it.matched = None);
         self.retry_at = Instant::now();
     }
@@ -126,214 +156,134 @@ impl FileSync {
         if Instant::now() < self.retry_at {
             return false;
         }
-        let before = self.latest.1;
+        let before = self.files.changed_at;
         self.problems.clear();
-        if let Err(error) = self
-            .update_offer(scope)
-            .and_then(|()| self.compare_peers(scope))
-        {
+        if let Err(error) = self.try_turn(scope) {
             self.problems.push(format!("files are not copied: {error}"));
             self.retry_at = Instant::now() + SETTLE_TIME * 2;
         }
-        if self.problems.is_empty() {
+        if self.all_problems().next().is_none() {
             self.healthy_at = Instant::now();
         }
-        self.latest.1 != before
+        self.files.changed_at != before
     }
 
-    fn update_offer(&mut self, scope: &LocalScope) -> io::Result<()> {
-        let group = &self.group;
-        self.key = load::<Option<String>>(group, "key")?
-            .as_deref()
-            .map(Key::new);
-        if self.key.is_none() {
+    fn try_turn(&mut self, scope: &LocalScope) -> io::Result<()> {
+        let lock = &Lock::acquire()?;
+        sandbox::undo(&self.group)?;
+        let key: Option<String> = load(&self.group, "key")?;
+        self.key = key.as_deref().map(Key::new);
+        if key.is_none() {
             return Err(io::Error::other(
                 "this node has no key for them; run `hotspare drift --copy-from PRIMARY`",
             ));
         }
 
         // After a command has copied files, everything that was seen before it would look like a new change.
-        let agreed = load(group, "agreed")?;
-        if self.agreed != agreed {
-            self.agreed = agreed;
-            self.offer.id = 0;
-            self.peers
-                .values_mut()
-                .for_each(|it| it.download = Download::default());
-        }
-
-        let was_installed = install::finish(group)?;
-        let now = Instant::now();
-        let listing = tree::list(&group.sync_paths, scope);
-        self.problems.extend(listing.refused.first().cloned());
-        if listing != self.latest.0 {
-            self.latest = (listing.clone(), now);
-        }
-        let is_primary = runs_here(&group.name);
-        match &mut self.offered {
-            Some((offered, at)) if *offered == listing => *at = now,
-            _ if was_installed || !is_primary || now - self.latest.1 >= SETTLE_TIME => {
-                let (tree, contents) = tree::read(&listing)?;
-                if tree::list(&group.sync_paths, scope) == listing {
-                    self.index.tree = tree;
-                    self.offer.contents = contents;
-                    self.offered = Some((listing, now));
-                    self.refresh(scope);
-                }
+        if self.files.reload_history()? {
+            self.follower = Follower::default();
+            for peer in self.peers.values_mut() {
+                peer.download = Download::default();
+                peer.matched = None;
+                peer.problems.clear();
             }
-            Some((offered, at)) if now - *at > WAIT_MAX => {
-                let changing = listing
-                    .files
-                    .iter()
-                    .filter(|(path, it)| offered.files.get(*path) != Some(it));
-                let paths = summarise(&changing.map(|it| it.0.clone()).collect());
-                self.problems.extend(
-                    paths.map(|it| format!("files are not copied while {it} keeps changing")),
-                );
-            }
-            _ => {}
         }
-        let may_follow = is_primary && self.offered.as_ref().is_some_and(|it| it.1 == now);
-        if std::mem::replace(&mut self.index.may_follow, may_follow) != may_follow
-            || self.offer.id == 0
-        {
-            self.publish()?;
+        let term = self.files.term;
+        self.problems = self.files.update(scope)?;
+        if self.files.term != term {
+            self.peers.values_mut().for_each(|it| it.problems.clear());
         }
-        Ok(())
-    }
-
-    /// Records the files that equal those of the peer `name`, and forgets those that it has `removed`.
-    fn agree(&mut self, name: &str, theirs: &Tree, removed: &BTreeSet<String>) -> io::Result<()> {
-        let mut agreed = self.agreed.clone();
-        let base = agreed.entry(name.into()).or_default();
-        merge::agree(base, &self.index.tree, theirs);
-        base.retain(|path, _| !removed.contains(path));
-        if agreed == self.agreed {
+        if self.files.read_at.is_none() {
             return Ok(());
         }
-        save(&self.group, "agreed", &agreed)?;
-        self.agreed = agreed;
-        self.publish()
+        let result = self.starts.turn(&mut self.files, scope, lock);
+        let result = result.and_then(|()| self.compare_peers(scope, lock));
+        self.files.save_history()?;
+        self.publish()?;
+        result
     }
 
+    /// Offers the index, each file by itself for release 0.6.0, and then the edited files for each peer in one item.
     fn publish(&mut self) -> io::Result<()> {
-        for name in self.peers.keys() {
-            let changed = merge::changes(
-                &self.index.tree,
-                self.agreed.get(name).unwrap_or(&BTreeMap::new()),
-            );
-            self.index.changed.insert(name.clone(), changed);
-        }
-        self.offer.set_index(serde_json::to_vec(&self.index)?);
+        let Some(index) = self.files.take_new_index() else {
+            return Ok(());
+        };
+        let content = |entry: &Entry| self.files.contents.get(&entry.digest()?);
+        let entries = &index.tree.entries;
+        let files = entries
+            .values()
+            .map(|it| content(it).cloned().unwrap_or_default());
+        let bundles = index.edits.iter().flatten().map(|(_, edits)| {
+            encoding::bundle(edits.keys().filter_map(|path| content(entries.get(path)?)))
+        });
+        self.offer.contents = files.chain(bundles).collect();
+        let json = serde_json::to_vec(&index)?;
+        self.offer.short_index = Some(encoding::compress(&json));
+        self.offer.set_index(json);
         Ok(())
     }
 
-    fn compare_peers(&mut self, scope: &LocalScope) -> io::Result<()> {
-        for name in Vec::from_iter(self.peers.keys().cloned()) {
-            let peer = self.peers.get_mut(&name).expect("it is listed");
+    fn compare_peers(&mut self, scope: &LocalScope, lock: &Lock) -> io::Result<()> {
+        self.publish()?;
+        for (name, peer) in &mut self.peers {
             if peer.heard.elapsed() > WAIT_MAX {
+                peer.problems.clear();
                 // Status already reports a node that is down.
-                if unreachable(&self.group).contains(&name) {
+                if unreachable(&self.group).contains(name) {
                     peer.download = Download::default();
+                    peer.matched = None;
                     peer.heard = Instant::now();
                 } else {
-                    self.problems.push(format!(
+                    peer.problems.push(format!(
                         "files are not copied: the monitor on {name} is stopped or has another key"
                     ));
+                    peer.matched = None;
                 }
                 continue;
             }
+
             let offers = Some([self.offer.id, peer.download.offer]);
-            let Some(index) = peer
-                .download
-                .items
-                .get(&INDEX)
-                .filter(|_| peer.matched != offers && self.offered.is_some())
-            else {
+            let is_primary = self.files.term.is_some();
+            // A standby may still install an earlier offer, which would undo an agreement on the current one.
+            let is_current = if is_primary {
+                self.files
+                    .read_at
+                    .is_some_and(|at| peer.heard >= at + NOTICE_TIME)
+            } else {
+                peer.heard.elapsed() < NOTICE_TIME
+            };
+            let Some(index) = peer.download.items.get(&INDEX) else {
                 continue;
             };
-            let theirs: Index = serde_json::from_slice(index)?;
-            let follows = theirs.may_follow
-                && !runs_here(&self.group.name)
-                && theirs.tree.entries != self.index.tree.entries;
-            peer.matched = offers.filter(|_| !follows);
+            if peer.matched == offers || !is_current {
+                continue;
+            }
 
-            self.agree(&name, &theirs.tree, &BTreeSet::new())?;
-            if follows {
-                self.follow(&name, &theirs, scope)?;
+            let theirs = encoding::read_index(index)?;
+            let accepted = load(&self.group, "accepted")?;
+            let LocalFiles { tree, history, .. } = &mut self.files;
+            history.agree(name, tree, &theirs.tree, &accepted);
+            peer.problems.clear();
+            if is_primary {
+                merge::note_old_standby(&self.me, name, tree, &theirs, history);
+            } else if theirs.may_follow {
+                let primary = follow::Primary {
+                    name,
+                    index: &theirs,
+                    download: &mut peer.download,
+                };
+                peer.problems = self
+                    .follower
+                    .follow(primary, &mut self.files, scope, lock)?;
+                if peer.download.missing().is_some() {
+                    self.busy_until = Instant::now() + BUSY_TIME;
+                }
+            }
+            if peer.problems.is_empty() {
+                peer.matched = offers;
             }
         }
         Ok(())
-    }
-
-    /// Downloads the changes of the primary `name`, and installs them once all have arrived.
-    fn follow(&mut self, name: &str, theirs: &Index, scope: &LocalScope) -> io::Result<()> {
-        let own = &self.index.tree;
-        let changed = theirs.changed.get(&self.me).cloned().unwrap_or_default();
-        let merge = merge::plan(
-            own,
-            &self.agreed[name],
-            &theirs.tree,
-            &changed,
-            &load(&self.group, "accepted")?,
-        );
-        let rest = if merge.holds_others {
-            "; other changes wait for it"
-        } else {
-            ""
-        };
-        self.problems.extend(
-            summarise(&merge.conflicts)
-                .map(|it| format!("keeps its own {it}, which differs from {name}{rest}")),
-        );
-        let Some(paths) = summarise(&merge.copies) else {
-            return Ok(());
-        };
-        if let Some(obstacle) = tree::obstacles(&theirs.tree, scope).first() {
-            return Err(io::Error::other(obstacle.clone()));
-        }
-
-        if let Some(parent) = theirs
-            .tree
-            .missing_parents(own)
-            .keys()
-            .find(|it| merge.copies.iter().any(|path| path.starts_with(*it)))
-        {
-            return Err(io::Error::other(format!(
-                "{parent} does not exist; run `hotspare drift --copy-from {name}`"
-            )));
-        }
-
-        let download = &mut self.peers.get_mut(name).expect("it is listed").download;
-        let items = theirs.tree.entries.keys().zip(INDEX + 1..);
-        let items = BTreeMap::from_iter(items.filter(|(path, _)| merge.copies.contains(*path)));
-        download.want(items.values().copied().collect());
-        self.problems
-            .push(format!("has not received {paths} from {name} yet"));
-        if download.missing().is_some() {
-            self.busy_until = Instant::now() + BUSY_TIME;
-            return Ok(());
-        }
-
-        let mut steps = Vec::from_iter(merge.copies.iter().map(|path| {
-            Replacement {
-                path: path.clone(),
-                old: own.entries.get(path).cloned(),
-                new: theirs.tree.entries.get(path).cloned(),
-                content: items
-                    .get(path)
-                    .map(|it| BASE64_STANDARD.encode(&download.items[it]))
-                    .unwrap_or_default(),
-            }
-        }));
-        steps.sort_by_key(|it| order(&it.path, it.new.as_ref()));
-        install::stage(&self.group, steps)?;
-        self.update_offer(scope)?;
-
-        // The primary's next change may arrive before the next comparison. A directory can outlast its removal.
-        let mut removed = merge.copies;
-        removed.retain(|it| !theirs.tree.entries.contains_key(it));
-        self.agree(name, &theirs.tree, &removed)
     }
 
     pub fn receive(&mut self, from: &str, sealed: &[u8]) {
@@ -361,7 +311,7 @@ impl FileSync {
         let Some(key) = self
             .key
             .as_ref()
-            .filter(|_| self.offered.is_some() && self.offer.id != 0)
+            .filter(|_| self.files.read_at.is_some() && self.offer.id != 0)
         else {
             return sealed;
         };

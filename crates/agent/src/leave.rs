@@ -35,6 +35,8 @@ pub fn leave(keep: &[String]) -> Result {
     retire::release_mount_points(&[&kept[..], &retired].concat())?;
     retire::release_units(&kept)?;
     forget(config.as_ref())?;
+    // They include private keys.
+    let _ = std::fs::remove_dir_all(hotspare_footprint::copy::sandbox::backups());
 
     for unit in kept.iter().flat_map(|group| &group.units) {
         let _ = run_if_present("enable", &[unit]);

@@ -19,7 +19,7 @@ pub use storage::print_head;
 
 use super::Report;
 use super::properties::LoadedUnits;
-use group::GroupCheck;
+use group::{GroupCheck, Problems};
 use hotspare_config::{Config, Group, Node};
 use hotspare_ipc::gate_files;
 use hotspare_ipc::health::{Finding, Grade, runs_here, start_check_files};
@@ -49,6 +49,19 @@ pub fn preview(
     loaded: &LoadedUnits,
     report: &mut Report,
 ) {
+    for text in problems(config, me, group, loaded, report).texts() {
+        report.bad("start", text);
+    }
+}
+
+/// Checks a group with the files that are installed now, and saves nothing.
+pub fn problems(
+    config: &Config,
+    me: &Node,
+    group: &Group,
+    loaded: &LoadedUnits,
+    report: &mut Report,
+) -> Problems {
     let members = &membership::resolve(loaded, &[group])[&group.name];
     let check = GroupCheck {
         config,
@@ -58,9 +71,7 @@ pub fn preview(
         loaded,
         tests_configuration: true,
     };
-    for text in check.run(report).texts() {
-        report.bad("start", text);
-    }
+    check.run(report)
 }
 
 /// Checks the groups that have not passed since the boot or the last change of the configuration.

@@ -217,11 +217,13 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
     outcome.and(text)
 }
 
-/// Adds `sync-path` lines to a group that has none.
+/// Adds the `sync-path` lines that a group lacks.
 pub fn add_sync_paths(text: &str, group: &str, paths: &[String]) -> Result<String> {
     edit_group(text, group, |block| {
-        if !block.iter().any(|line| line.is("sync-path")) {
-            for path in paths {
+        for path in paths {
+            let mut lines = block.iter().filter(|line| line.is("sync-path"));
+            let is_same = |other: &str| other.trim_end_matches('/') == path;
+            if !lines.any(|line| line.argument().is_some_and(is_same)) {
                 append(block, &format!("    sync-path {}\n", quoted(path)));
             }
         }

@@ -15,12 +15,33 @@ const IDENTITY: &str = "NetworkManager adjtime crypttab fstab group group- gshad
 const SYSTEM: &str = "/bin /boot /dev /lib /nix /proc /root/.ssh /run /sbin /sys /usr/bin /usr/lib /usr/sbin \
     /var/lib/dbus /var/lib/dpkg /var/lib/systemd";
 
+/// The entries of /etc with which one mistake locks the administrator out. A service may have a file of its own in
+/// these directories.
+const LOGINS: &str = "ld.so.preload login.defs nsswitch.conf pam.conf pam.d/common-account pam.d/common-auth \
+    pam.d/common-password pam.d/common-session pam.d/login pam.d/other pam.d/password-auth pam.d/sshd pam.d/su \
+    pam.d/sudo pam.d/system-auth security/access.conf sudoers sudoers.d/README";
+
+/// Lists the paths that identify a machine, or decide how it boots and who can log in.
+pub fn identity_paths() -> impl Iterator<Item = String> {
+    in_etc(IDENTITY)
+}
+
+fn in_etc(names: &str) -> impl Iterator<Item = String> {
+    names.split(' ').map(|name| format!("/etc/{name}"))
+}
+
+/// Checks whether `path` is or contains a file that controls logins. Release 0.6.0 accepts such a `sync-path`, so it
+/// is refused only when it is added or used.
+#[must_use]
+pub fn controls_logins(path: &str) -> bool {
+    in_etc(LOGINS).any(|file| Path::new(&file).starts_with(path))
+}
+
 /// Checks whether `path` is, contains or lies in something that each machine must keep for itself.
 #[must_use]
 pub fn belongs_to_machine(path: &str) -> bool {
-    let identity = IDENTITY.split(' ').map(|name| format!("/etc/{name}"));
     path.starts_with("/var/lib/hotspare")
-        || identity
+        || identity_paths()
             .chain(SYSTEM.split(' ').map(String::from))
             .any(|own| Path::new(&own).starts_with(path) || Path::new(path).starts_with(own))
 }
@@ -34,6 +55,13 @@ impl crate::Group {
                 .sync_paths
                 .iter()
                 .any(|it| Path::new(path).starts_with(it))
+    }
+
+    /// Checks whether `directory` is, or contains, a path that follows the primary.
+    #[must_use]
+    pub fn syncs_below(&self, directory: &str) -> bool {
+        let mut roots = self.sync_paths.iter();
+        roots.any(|root| Path::new(root).starts_with(directory))
     }
 }
 

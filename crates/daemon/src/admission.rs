@@ -14,8 +14,10 @@ mod tests;
 pub mod voters;
 
 pub use facts::{Facts, Origin};
+use hotspare_config::sync_paths::controls_logins;
 use hotspare_config::{Config, limits};
 use hotspare_os::prelude::*;
+use std::collections::BTreeSet;
 
 /// A change of the configuration on one node.
 pub struct Change<'a> {
@@ -42,6 +44,7 @@ pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
     let mut lines = leases::disrupted_primaries(change);
     lines.extend(data::volume_in_use(change));
     lines.extend(data::left_behind(change));
+    lines.extend(copied_logins(change));
     let places = |config: &Config| config.location_problems(|_, _| None);
     lines.extend(
         places(after)
@@ -69,6 +72,20 @@ pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
     lines.extend(leases::voided_pins(change));
     lines.extend(leases::pair_mode(change));
     lines
+}
+
+/// Refuses a new `sync-path` with which one mistake would lock the administrator out of every candidate.
+fn copied_logins(change: &Change) -> Vec<String> {
+    let paths = |config: &Config| {
+        BTreeSet::from_iter(config.groups.iter().flat_map(|it| it.sync_paths.clone()))
+    };
+    let added = &paths(change.after) - &paths(change.before);
+    let refused = added.iter().filter(|path| controls_logins(path));
+    refused
+        .map(|path| {
+            format!("cannot copy {path}: it controls logins; name only the service's own files")
+        })
+        .collect()
 }
 
 /// Fails if there are [`refusals`].

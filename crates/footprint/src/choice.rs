@@ -2,7 +2,7 @@
 
 use super::{files, places, tree};
 use hotspare_checks::properties::LoadedUnits;
-use hotspare_config::sync_paths::belongs_to_machine;
+use hotspare_config::sync_paths::{belongs_to_machine, controls_logins};
 use hotspare_protocol::footprint::{Content, Roots};
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::DEPTH_MAX;
@@ -88,7 +88,7 @@ pub fn sync_paths(
     paths.extend(Vec::from_iter(
         compiled.filter(|it| Path::new(it).is_file()),
     ));
-    paths.retain(|it| !belongs_to_machine(it));
+    paths.retain(|it| !belongs_to_machine(it) && !controls_logins(it));
     let is_outermost = |path: &&String| {
         !paths
             .iter()

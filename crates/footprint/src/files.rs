@@ -6,15 +6,18 @@ use hotspare_protocol::footprint::{Content, Entries, Entry, FootprintAction, Roo
 use hotspare_volume_steps::ownership::ACLS;
 use hotspare_volume_steps::scope::LocalScope;
 use nix::unistd::{Group, User};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 pub const FILES_MAX: usize = 4096;
 /// Only this many bytes of a file are compared.
-const CONTENT_MAX: u64 = 4 << 20;
+pub const CONTENT_MAX: u64 = 4 << 20;
 const LOGIN_UIDS: std::ops::Range<u32> = 1000..60000;
 /// The fingerprint of a path that does not exist.
 pub const MISSING: u64 = 0;
@@ -45,17 +48,7 @@ pub fn add_roots(roots: &mut Roots, more: Roots) {
 
 /// Returns the compared part of a regular file.
 pub fn content(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let file = File::options()
-        .read(true)
-        .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK)
-        .open(path)?;
-    file.take(CONTENT_MAX).read_to_end(&mut bytes)?;
-    Ok(if path == Path::new(places::PASSWD) {
-        login_accounts(&String::from_utf8_lossy(&bytes)).into()
-    } else {
-        bytes
-    })
+    Ok(read(path)?.ok_or(ErrorKind::NotFound)?.1)
 }
 
 /// System accounts depend on the order in which packages were installed.
@@ -76,42 +69,71 @@ fn login_accounts(passwd: &str) -> String {
         .collect()
 }
 
-/// Describes a file, link or directory. Returns `None` for anything else.
+/// A file, link or directory that the owner of a parent directory can no longer swap for another.
+pub(crate) struct Pinned(pub File);
+
+impl Pinned {
+    /// Fails if a link leads to the directory of `path`.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        match rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS) {
+            Err(Errno::LOOP) => Err(io::Error::new(
+                ErrorKind::NotADirectory,
+                "its directory is a symbolic link on this node",
+            )),
+            result => Ok(Self(result?.into())),
+        }
+    }
+
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+}
+
+/// Describes a file, link or directory. Returns `None` for anything else, and for a path behind a link.
 pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
-    let metadata = match path.symlink_metadata() {
+    Ok(read(path)?.map(|(entry, _)| entry))
+}
+
+/// Like [`entry`], with the compared part of a regular file.
+pub fn read(path: &Path) -> io::Result<Option<(Entry, Vec<u8>)>> {
+    let file = match Pinned::open(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }
         result => result?,
     };
+    let metadata = file.0.metadata()?;
+    let mut bytes = Vec::new();
+    if metadata.is_file() {
+        let mut compared = File::open(file.path())?.take(CONTENT_MAX);
+        compared.read_to_end(&mut bytes)?;
+    }
+    if path == Path::new(places::PASSWD) {
+        bytes = login_accounts(&String::from_utf8_lossy(&bytes)).into();
+    }
     let content = match metadata.file_type() {
         _ if path.starts_with("/nix/store") => Content::Store(path.display().to_string()),
-        kind if kind.is_symlink() => Content::Link(path.read_link()?.display().to_string()),
+        kind if kind.is_symlink() => {
+            let target = rustix::fs::readlinkat(&file.0, "", Vec::new())?;
+            Content::Link(target.to_string_lossy().into())
+        }
         kind if kind.is_dir() => Content::Directory,
-        kind if kind.is_file() => Content::File(digest(&content(path)?)),
+        kind if kind.is_file() => Content::File(digest(&bytes)),
         _ => return Ok(None),
     };
 
-    let has_acl = ACLS
-        .into_iter()
-        .any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
-    describe(&metadata, content, has_acl).map(Some)
-}
-
-pub(crate) fn describe(
-    metadata: &fs::Metadata,
-    content: Content,
-    has_acl: bool,
-) -> io::Result<Entry> {
-    Ok(Entry {
+    let has_acl = |name| rustix::fs::getxattr(file.path(), name, &mut [0_u8; 0][..]).is_ok();
+    let entry = Entry {
         content,
         user: User::from_uid(metadata.uid().into())?
             .map_or_else(|| metadata.uid().to_string(), |user| user.name),
         group: Group::from_gid(metadata.gid().into())?
             .map_or_else(|| metadata.gid().to_string(), |group| group.name),
         mode: metadata.mode() & 0o7777,
-        has_acl,
-    })
+        has_acl: ACLS.into_iter().any(has_acl),
+    };
+    Ok(Some((entry, bytes)))
 }
 
 /// Describes the files at `roots`, and the links and directories that lead to them.
@@ -206,7 +228,7 @@ fn scan_matching(
         {
             for child in fs::read_dir(&directory).cannot(Exit::IoErr, "list", &directory)? {
                 let child = child?.path();
-                if !hotspare_node::file::is_by_product(&child) {
+                if !places::is_ignored(&child) {
                     pending.push((child, depth - 1));
                 }
             }

@@ -16,6 +16,8 @@ pub mod tree;
 pub mod versions;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use copy::history::History;
+use copy::sandbox::{self, Check, Lock};
 use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
 use hotspare_ipc::health::start_findings;
@@ -25,12 +27,13 @@ use hotspare_os::files::{if_exists, read_json, write_json};
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl;
-use hotspare_protocol::footprint::{Accepted, Agreed, FootprintAction};
+use hotspare_protocol::footprint::{Accepted, Agreed, FootprintAction, Replacement};
 use hotspare_volume_steps::scope::LocalScope;
 use learned::Learned;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -90,33 +93,39 @@ fn run(
         FootprintAction::Read { path } => {
             json!(copy::read(group, &path, scope).reading(&path)?)
         }
+        FootprintAction::ReadAll { paths } => {
+            let read = |path: &String| copy::read(group, path, scope).reading(path);
+            json!(paths.iter().map(read).collect::<Result<Vec<_>>>()?)
+        }
+        FootprintAction::Install { steps } => json!(install(group, steps, scope)?),
         FootprintAction::Write {
             path,
             old,
             new,
             content,
         } => {
-            let [old, new] = [old, new].map(|entry| entry.map(|it| *it));
-            let step = copy::Replacement {
+            let step = Replacement {
                 path,
-                old,
-                new,
+                old: old.map(|entry| *entry),
+                new: new.map(|entry| *entry),
                 content,
             };
-            let backup = step
-                .run(group, scope)
-                .cannot(Exit::IoErr, "replace", &step.path)?;
-            if step.path.contains("/systemd/") && group.syncs(&step.path) {
-                systemctl::daemon_reload()?;
-            }
-            json!(backup)
+            json!(install(group, vec![step], scope)?.first())
         }
         FootprintAction::List => {
             let (mut tree, _) = tree::read(&tree::list(&group.sync_paths, scope))?;
-            tree.versions = versions::of_group(group, scope);
+            tree.versions = versions::of_group(group, scope)?;
             json!(tree)
         }
-        FootprintAction::Obstacles { tree } => json!(tree::obstacles(&tree, scope)),
+        FootprintAction::Obstacles { tree } => {
+            let mut causes = BTreeSet::from_iter(versions::differences(&tree.versions, scope)?);
+            causes.extend(
+                copy::obstacles(&tree, scope)
+                    .into_iter()
+                    .map(|(_, cause)| cause),
+            );
+            json!(causes)
+        }
         FootprintAction::Pair { key, agreed } => json!(pair(group, key, agreed)?),
         FootprintAction::CheckStart => {
             let before = start_findings(&group.name);
@@ -151,13 +160,17 @@ fn run(
     })
 }
 
+fn install(group: &Group, steps: Vec<Replacement>, scope: &LocalScope) -> io::Result<Vec<PathBuf>> {
+    copy::admit(group, &steps, scope)?;
+    sandbox::install(group, steps, Check::None, &Lock::acquire()?)
+}
+
 fn pair(group: &Group, key: Option<String>, agreed: Agreed) -> io::Result<String> {
+    let _lock = Lock::acquire()?;
     // This also replaces damaged files.
-    let mut all: Agreed = load(group, "agreed").unwrap_or_default();
-    for (peer, files) in agreed {
-        all.entry(peer).or_default().extend(files);
-    }
-    save(group, "agreed", &all)?;
+    let mut history = History::load(group).unwrap_or_default();
+    history.pair(agreed);
+    history.save(group)?;
 
     let key = key
         .or(load(group, "key").unwrap_or_default())
@@ -217,20 +230,13 @@ pub fn is_replicated(group: &Group, directory: &str) -> bool {
         .any(|mount| Path::new(directory).starts_with(&mount.mount_point))
 }
 
-pub fn state_files(group: &Group) -> [PathBuf; 6] {
-    [
-        "learned",
-        "accepted",
-        "rehearsal",
-        "key",
-        "agreed",
-        "change",
-    ]
-    .map(|kind| state_file(group, kind))
+pub fn state_files(group: &Group) -> impl Iterator<Item = PathBuf> {
+    let kinds = "learned accepted rehearsal key agreed change history working";
+    kinds.split(' ').map(|kind| state_file(&group.name, kind))
 }
 
-pub fn state_file(group: &Group, kind: &str) -> PathBuf {
-    Path::new(FOOTPRINT_STATE).join(format!("{}.{kind}", group.name))
+pub fn state_file(group: &str, kind: &str) -> PathBuf {
+    Path::new(FOOTPRINT_STATE).join(format!("{group}.{kind}"))
 }
 
 fn create_private_directory(path: &Path) -> io::Result<()> {
@@ -241,7 +247,7 @@ fn create_private_directory(path: &Path) -> io::Result<()> {
 }
 
 pub fn load<T: DeserializeOwned + Default>(group: &Group, kind: &str) -> io::Result<T> {
-    let file = state_file(group, kind);
+    let file = state_file(&group.name, kind);
     Ok(if_exists(read_json(&file))
         .reading(file)?
         .unwrap_or_default())
@@ -249,7 +255,7 @@ pub fn load<T: DeserializeOwned + Default>(group: &Group, kind: &str) -> io::Res
 
 pub fn save(group: &Group, kind: &str, value: &impl Serialize) -> io::Result<()> {
     create_private_directory(Path::new(FOOTPRINT_STATE))?;
-    Ok(write_json(state_file(group, kind), value, 0o600)?)
+    Ok(write_json(state_file(&group.name, kind), value, 0o600)?)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Decides from its path whether a file is configuration, lasting data or neither.
 
-use hotspare_node::file::BACKUP_EXTENSIONS;
+use hotspare_node::file::{BACKUP_EXTENSIONS, is_by_product};
 use hotspare_os::known_services::{CONTAINER_STORAGE, MAILDIR_DESTINATIONS, VOLATILE_STATE};
 use std::path::{Path, PathBuf};
 
@@ -74,6 +74,15 @@ pub fn is_included_whole(directory: &Path) -> bool {
     [".d", "-enabled"]
         .iter()
         .any(|suffix| directory.to_string_lossy().ends_with(suffix))
+}
+
+/// Recognises a file that is neither compared nor copied: a leftover, or one that hotspare writes for each node. In a
+/// directory such as `sites-enabled`, a service also reads the leftovers that are not hidden.
+pub fn is_ignored(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let directory = file.parent().unwrap_or(file).to_string_lossy();
+    let is_enabled = directory.ends_with("-enabled") && !name.starts_with('.');
+    name.starts_with("zz-hotspare") || is_by_product(file) && !is_enabled
 }
 
 /// Checks whether a file in a service's configuration directory is conventionally in use, unlike a note or a spare site.
@@ -171,7 +180,6 @@ pub fn is_transient(file: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_node::file::is_by_product;
 
     #[test]
     fn data_is_reported_by_service_directory() {
@@ -229,6 +237,20 @@ mod tests {
         for name in ["old", "a.old.conf", "db.0", ".htpasswd"] {
             assert!(!is_by_product(Path::new(name)), "{name}");
         }
+    }
+
+    #[test]
+    fn a_leftover_that_a_service_reads_is_not_ignored() {
+        let names = [
+            "sites-enabled/shop.old",
+            "sites-enabled/.shop.swp",
+            "shop.old",
+            "conf.d/zz-hotspare.cnf",
+        ];
+        assert_eq!(
+            names.map(|it| is_ignored(Path::new(it))),
+            [false, true, true, true]
+        );
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Finds the versions of a service's programs.
 
 use super::{files, places};
+use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
 use hotspare_os::{prelude::*, process};
@@ -9,7 +10,10 @@ use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::consts::ARCH;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
+use std::process::Command;
+use std::rc::Rc;
 use std::sync::Mutex;
 use std::time::SystemTime;
 
@@ -22,39 +26,40 @@ pub fn last_change() -> Option<SystemTime> {
 }
 
 /// Runs dpkg-query, which is slow, once for each state of its database. Without dpkg, nothing is packaged.
-fn query(arguments: Vec<String>) -> String {
+fn query(arguments: Vec<String>) -> io::Result<String> {
     type Cache = BTreeMap<(SystemTime, Vec<String>), String>;
     static CACHE: Mutex<Cache> = Mutex::new(Cache::new());
     let Some(state) = last_change() else {
-        return String::new();
+        return Ok(String::new());
     };
     let mut cache = CACHE.lock().expect("no holder panics");
     cache.retain(|(at, _), _| *at == state);
-    let entry = cache
-        .entry((state, arguments))
-        .or_insert_with_key(|(_, arguments)| {
-            let output = std::process::Command::new("dpkg-query")
-                .args(arguments)
-                .capture();
-            output
-                .map(|it| process::text(&it.stdout))
-                .unwrap_or_default()
-        });
-    entry.clone()
+    let key = (state, arguments);
+    if let Some(known) = cache.get(&key) {
+        return Ok(known.clone());
+    }
+    let output = Command::new("dpkg-query").args(&key.1).capture()?;
+    // Status 1 means that a path belongs to no package.
+    if !matches!(output.status.code(), Some(0 | 1)) {
+        let cause = process::one_line(&process::text(&output.stderr));
+        return Err(io::Error::other(format!("dpkg-query failed: {cause}")));
+    }
+    Ok(cache
+        .entry(key)
+        .or_insert(process::text(&output.stdout))
+        .clone())
 }
 
 /// Returns the installed packages, without the essential ones such as the shell.
-fn packages() -> Versions {
+fn packages() -> io::Result<Versions> {
     let format = "${Package} ${Version} ${Essential} ${db:Status-Status}\n";
     let parse = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
         [_, _, "yes", _] | [.., "config-files" | "not-installed"] => None,
         [name, version, ..] => Some((name.into(), version.into())),
         _ => None,
     };
-    query(vec!["-Wf".into(), format.into()])
-        .lines()
-        .filter_map(parse)
-        .collect()
+    let lines = query(vec!["-Wf".into(), format.into()])?;
+    Ok(lines.lines().filter_map(parse).collect())
 }
 
 fn digest(program: &Path, scope: &LocalScope) -> Option<String> {
@@ -64,42 +69,59 @@ fn digest(program: &Path, scope: &LocalScope) -> Option<String> {
     Some(format!("{ARCH}-{:08x}", files::digest(&content) >> 32))
 }
 
-/// Returns the packages that provide the group's units, programs and `sync-path` files, and its other programs.
-pub fn of_group(group: &Group, scope: &LocalScope) -> Versions {
+/// Returns the group's listed units and their expected members.
+pub fn units(group: &Group) -> Vec<Rc<Unit>> {
     let loaded = LoadedUnits::query(&group.units);
-    let mut paths = BTreeSet::from_iter(group.sync_paths.clone());
-    let mut programs = Vec::new();
-    for name in group
-        .units
-        .iter()
-        .chain(&membership::expected(&loaded, &group.units))
-    {
-        let unit = loaded.get(name);
-        paths.extend(Some(unit.value::<String>("FragmentPath")).filter(|it| !it.is_empty()));
-        programs.extend(
-            unit.commands(&["ExecStart"])
-                .iter()
-                .map(|it| PathBuf::from(&it.path)),
-        );
-        programs.extend(std::fs::read_link(format!(
-            "/proc/{}/exe",
-            unit.value::<u32>("MainPID")
-        )));
-    }
-    let programs = programs
-        .iter()
-        .filter(|it| it.is_absolute())
-        .filter_map(|it| scope.resolve(it, &mut Vec::new()));
-    let mut programs = BTreeSet::from_iter(programs.map(|it| it.display().to_string()));
-    paths.extend(programs.clone());
+    let members = membership::expected(&loaded, &group.units);
+    let names = group.units.iter().chain(&members);
+    names.map(|name| loaded.get(name)).collect()
+}
 
-    let owners = query(["-S".into()].into_iter().chain(paths).collect());
+fn resolve(program: &Path, scope: &LocalScope) -> Option<String> {
+    if !program.is_absolute() {
+        return None;
+    }
+    let real = scope.resolve(program, &mut Vec::new())?;
+    Some(real.display().to_string())
+}
+
+fn started_by(units: &[Rc<Unit>], scope: &LocalScope) -> BTreeSet<String> {
+    let commands = units.iter().flat_map(|unit| unit.commands(&["ExecStart"]));
+    commands
+        .filter_map(|command| resolve(Path::new(&command.path), scope))
+        .collect()
+}
+
+/// Returns the programs that the group's units start.
+pub fn programs(group: &Group, scope: &LocalScope) -> BTreeSet<String> {
+    started_by(&units(group), scope)
+}
+
+/// Returns the packages that provide the group's units, programs and `sync-path` files, and its other programs.
+pub fn of_group(group: &Group, scope: &LocalScope) -> io::Result<Versions> {
+    let units = units(group);
+    let mut programs = started_by(&units, scope);
+    let mut paths = BTreeSet::from_iter(group.sync_paths.clone());
+    for unit in &units {
+        paths.insert(unit.value("FragmentPath"));
+        let pid: u32 = unit.value("MainPID");
+        if let Ok(running) = std::fs::read_link(format!("/proc/{pid}/exe")) {
+            programs.extend(resolve(&running, scope));
+        }
+    }
+    paths.extend(programs.clone());
+    paths.remove("");
+    if paths.is_empty() {
+        return Ok(Versions::new());
+    }
+
+    let owners = query(["-S".into()].into_iter().chain(paths).collect())?;
     let mut names = BTreeSet::new();
     for (packages, path) in owners.lines().filter_map(|line| line.split_once(": ")) {
         names.extend(packages.split(", ").filter_map(|it| it.split(':').next()));
         programs.remove(path);
     }
-    let mut versions = packages();
+    let mut versions = packages()?;
     versions.retain(|name, _| names.contains(name.as_str()));
     programs.retain(|it| !group.syncs(it));
     versions.extend(
@@ -107,12 +129,12 @@ pub fn of_group(group: &Group, scope: &LocalScope) -> Versions {
             .into_iter()
             .filter_map(|it| Some((it.clone(), digest(Path::new(&it), scope)?))),
     );
-    versions
+    Ok(versions)
 }
 
 /// Describes how this node's programs differ from `theirs`.
-pub fn differences(theirs: &Versions, scope: &LocalScope) -> Vec<String> {
-    let own = packages();
+pub fn differences(theirs: &Versions, scope: &LocalScope) -> io::Result<Vec<String>> {
+    let own = packages()?;
     let compare = |(name, version): (&String, &String)| {
         match own.get(name) {
         _ if name.starts_with('/') => (version.starts_with(ARCH) && digest(Path::new(name), scope).as_ref() != Some(version))
@@ -121,5 +143,5 @@ pub fn differences(theirs: &Versions, scope: &LocalScope) -> Vec<String> {
         None => (!own.is_empty()).then(|| format!("{name} is not installed (apt install {name})")),
     }
     };
-    theirs.iter().filter_map(compare).collect()
+    Ok(theirs.iter().filter_map(compare).collect())
 }

@@ -1,5 +1,7 @@
 //! `hotspare drift`: show, copy or accept the differences between the candidates' files.
 
+mod follow;
+
 use crate::file_copy::{FileCopy, check_start};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_cluster::ensure_no_problems;
@@ -60,6 +62,9 @@ pub fn run(mut args: Drift) -> Result<Exit> {
             "the groups have different candidates",
             help = "Choose one with --group."
         );
+    }
+    if let (true, Some(source)) = (args.follow, &args.copy_from) {
+        return follow::run(&groups, source, &args);
     }
     let comparisons = groups
         .iter()
@@ -425,7 +430,6 @@ impl<'a> Comparison<'a> {
             );
         }
 
-        let position = |path: &str| named.iter().position(|it| it == Path::new(path));
         let mut paths = Vec::new();
         let mut problems = Vec::new();
         for name in self.differences.keys() {
@@ -433,11 +437,7 @@ impl<'a> Comparison<'a> {
             let new = self.entries[source].get(name);
             let found = || self.entries.values().filter_map(|it| it.get(name));
             let is_synced = self.group.syncs(name);
-            let is_parent = self
-                .group
-                .sync_paths
-                .iter()
-                .any(|it| Path::new(it).starts_with(path));
+            let is_parent = self.group.syncs_below(name);
             let is_included = places::is_below(path, &self.whole) || is_synced && named.is_empty();
             let is_directory = new.is_some_and(|it| it.content == Content::Directory);
             let is_foreign = found().any(|it| {
@@ -456,7 +456,7 @@ impl<'a> Comparison<'a> {
                 problems.push(format!(
                     "the directory {name} differs; change its owner and mode manually, or accept it"
                 ));
-            } else if position(name).is_none()
+            } else if !named.iter().any(|it| it == path)
                 && (belongs_to_machine(name) || !(is_included || is_directory || named.is_empty()))
             {
                 problems.push(format!(
@@ -472,18 +472,6 @@ impl<'a> Comparison<'a> {
                 .for_each(|it| say_error!("hotspare: warning: {it}"));
         }
         ensure_no_problems(&problems)?;
-
-        // Links follow in the given order.
-        let is_link = |path: &String| {
-            matches!(
-                self.entries[source].get(path),
-                Some(Entry {
-                    content: Content::Link(_),
-                    ..
-                })
-            )
-        };
-        paths.sort_by_key(|path| position(path).filter(|_| is_link(path)));
         Ok(paths)
     }
 
@@ -492,7 +480,7 @@ impl<'a> Comparison<'a> {
         let paths = self.paths_to_copy(source)?;
         let mut copy = FileCopy::new(self.group, source);
         for (node, found) in &self.entries {
-            copy.add(node, found, &self.entries[source], paths.clone())?;
+            copy.add_files(node, found, &self.entries[source], &paths)?;
         }
         ensure_no_problems(&copy.problems)?;
 
@@ -504,9 +492,7 @@ impl<'a> Comparison<'a> {
         } else if self.args.confirmation.approve(&copy.summary)? {
             copy.run()?;
             check_start(self.group, &self.group.candidates);
-            say!(
-                "No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload"
-            );
+            say!("No service was reloaded.");
         }
         Ok(())
     }

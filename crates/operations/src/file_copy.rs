@@ -3,20 +3,23 @@
 use hotspare_cluster::volume_config::add_sync_paths;
 use hotspare_config::Group;
 use hotspare_daemon::{say, say_error, shell_quote, strip_controls};
-use hotspare_footprint::copy::order;
+use hotspare_footprint::copy::{self, ancestors};
 use hotspare_footprint::files::fingerprint;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::{Agreed, Content, Entries, FootprintAction, Preview, Tree};
-use hotspare_remote::Node;
+use hotspare_protocol::footprint::{
+    Accepted, Agreed, Entries, Footprint, FootprintAction, Preview, Replacement, Tree,
+};
+use hotspare_remote::{Node, RemoteError};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct FileCopy {
     pub group: Group,
-    draft: Option<String>,
+    pub draft: Option<String>,
     source: String,
-    steps: Vec<(String, FootprintAction)>,
+    /// The change for each node.
+    changes: BTreeMap<String, Vec<Replacement>>,
     /// The lines for the plan.
     pub summary: String,
     pub problems: Vec<String>,
@@ -28,7 +31,7 @@ impl FileCopy {
             group: group.clone(),
             draft: None,
             source: source.into(),
-            steps: Vec::new(),
+            changes: BTreeMap::new(),
             summary: String::new(),
             problems: Vec::new(),
         }
@@ -45,96 +48,192 @@ impl FileCopy {
         let mut copy = Self::new(group, source);
         copy.draft = Some(draft.into());
         if group.sync_paths.is_empty() {
-            let preview: Preview = copy.call(source, FootprintAction::Preview)?;
-            let draft = copy
-                .draft
-                .insert(add_sync_paths(draft, name, &preview.sync_paths)?);
-            copy.group = parse(draft)?.group(name).expect("it was edited").clone();
+            copy.choose_paths(&[])?;
         }
-
-        let tree: Tree = copy.call(source, FootprintAction::List)?;
-        for node in targets.iter().filter(|it| *it != source) {
-            let obstacles: Vec<String> =
-                copy.call(node, FootprintAction::Obstacles { tree: tree.clone() })?;
-            copy.problems
-                .extend(obstacles.iter().map(|it| format!("{node}: {it}")));
-
-            let theirs: Tree = copy.call(node, FootprintAction::List)?;
-            for (name, side) in [(source, &tree), (node, &theirs)] {
-                copy.problems
-                    .extend(side.refused.iter().map(|it| format!("{name}: {it}")));
+        copy.add_synced_files(targets)?;
+        for node in copy.changes.keys() {
+            if Node::ssh(node).primary_groups()?.contains(name) {
+                copy.problems.push(format!(
+                    "{node} runs {name}, and its files differ; use --copy-from {node}, or compare them with `hotspare drift`"
+                ));
             }
-            let mut wanted = tree.entries.clone();
-            wanted.extend(tree.missing_parents(&theirs));
-            let paths = BTreeSet::from_iter(wanted.keys().chain(theirs.entries.keys()));
-            copy.add(node, &theirs.entries, &wanted, paths.into_iter().collect())?;
         }
         Ok(copy)
     }
 
-    fn call<T: DeserializeOwned>(&self, node: &str, action: FootprintAction) -> Result<T> {
-        Ok(Node::ssh(node).footprint(&self.group.name, action, self.draft.as_deref())?)
-    }
-
-    /// Plans the changes of `paths` that turn the `found` entries of `node` into the `wanted` ones.
-    pub fn add(
-        &mut self,
-        node: &str,
-        found: &Entries,
-        wanted: &Entries,
-        mut paths: Vec<&String>,
-    ) -> Result {
-        paths.retain(|path| found.get(*path) != wanted.get(*path));
-        paths.sort_by_key(|path| order(path, wanted.get(*path)));
-        for path in paths {
-            let both = [found.get(path), wanted.get(path)];
-            let source = &self.source;
-            let verb = match both.map(|entry| entry.map(|it| it.content == Content::Directory)) {
-                _ if both.iter().flatten().any(|it| it.has_acl) => {
-                    self.problems.push(format!(
-                        "{path} has an ACL; run on {source}: rsync -aAR {} {node}:/",
-                        shell_quote(path)
-                    ));
-                    continue;
-                }
-                [None, _] => "created",
-                [_, None] => "removed",
-                [old, new] if old == new => "replaced",
-                _ => {
-                    self.problems.push(format!("{path} is a directory on only one of {source} and {node}; move it away on {node}"));
-                    continue;
-                }
-            };
-            self.summary += &format!("{node}: {} will be {verb}.\n", strip_controls(path));
-
-            let path = path.clone();
-            let content = match both[1].map(|it| &it.content) {
-                Some(Content::File(_)) => {
-                    self.call(source, FootprintAction::Read { path: path.clone() })?
-                }
-                _ => String::new(),
-            };
-            let [old, new] = both.map(|entry| entry.cloned().map(Box::new));
-            self.steps.push((
-                node.into(),
-                FootprintAction::Write {
-                    path,
-                    old,
-                    new,
-                    content,
-                },
-            ));
+    /// Adds `sync-path` lines to the draft, for the files that the service uses on the source and for the `named` ones.
+    pub fn choose_paths(&mut self, named: &[String]) -> Result {
+        let preview: Preview = self.call(&self.source, FootprintAction::Preview)?;
+        let name = self.group.name.clone();
+        for path in preview.sync_paths.iter().chain(named) {
+            if !self.group.syncs(path) {
+                let draft = self.draft.as_deref().expect("only a draft is extended");
+                let draft = add_sync_paths(draft, &name, std::slice::from_ref(path))?;
+                self.group = parse(&draft)?.group(&name).expect("it was edited").clone();
+                self.draft = Some(draft);
+            }
         }
         Ok(())
     }
 
+    /// Plans to give `targets` all `sync-path` files, except those whose difference is accepted. Returns the source's.
+    pub fn add_synced_files(&mut self, targets: &[String]) -> Result<Tree> {
+        let source = self.source.clone();
+        let tree: Tree = self.call(&source, FootprintAction::List)?;
+        let accepted: Accepted = self
+            .call::<Footprint>(&source, FootprintAction::Describe)?
+            .accepted;
+        for node in targets.iter().filter(|it| **it != source) {
+            self.check_obstacles(node, tree.clone())?;
+            let theirs: Tree = self.call(node, FootprintAction::List)?;
+            for (name, side) in [(&source, &tree), (node, &theirs)] {
+                self.problems
+                    .extend(side.refused.iter().map(|it| format!("{name}: {it}")));
+            }
+            let mut wanted = tree.entries.clone();
+            wanted.extend(tree.missing_parents(&theirs));
+            let mut found = theirs.parents.clone();
+            found.extend(theirs.entries.clone());
+
+            let paths = wanted.keys().chain(theirs.entries.keys()).filter(|path| {
+                let both = [&found, &wanted].map(|it| fingerprint(it.get(*path)));
+                !accepted.allows(path, &both.into())
+            });
+            self.add(node, copy::plan(&found, &wanted, paths))?;
+        }
+        Ok(tree)
+    }
+
+    /// Plans to give `node` the source's version of `paths`, from a comparison of both.
+    pub fn add_files(
+        &mut self,
+        node: &str,
+        found: &Entries,
+        wanted: &Entries,
+        paths: &[&String],
+    ) -> Result {
+        let steps = copy::plan(found, wanted, paths.iter().copied());
+        let mut tree = Tree::default();
+        for step in &steps {
+            if let Some(new) = &step.new {
+                tree.entries.insert(step.path.clone(), new.clone());
+            }
+        }
+        if !tree.entries.is_empty() {
+            let mut parents = wanted.clone();
+            if !self.group.sync_paths.is_empty() {
+                parents.extend(
+                    self.call::<Tree>(&self.source, FootprintAction::List)?
+                        .parents,
+                );
+            }
+            let above = BTreeSet::from_iter(tree.entries.keys().flat_map(|it| ancestors(it)));
+            parents.retain(|path, _| {
+                above.contains(path.as_str()) && !tree.entries.contains_key(path)
+            });
+            tree.parents = parents;
+            self.check_obstacles(node, tree)?;
+        }
+        self.add(node, steps)
+    }
+
+    fn request<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        action: FootprintAction,
+    ) -> Result<T, RemoteError> {
+        Node::ssh(node).footprint(&self.group.name, action, self.draft.as_deref())
+    }
+
+    fn call<T: DeserializeOwned>(&self, node: &str, action: FootprintAction) -> Result<T> {
+        Ok(self.request(node, action)?)
+    }
+
+    fn check_obstacles(&mut self, node: &str, tree: Tree) -> Result {
+        let obstacles: Vec<String> = match self.request(node, FootprintAction::Obstacles { tree }) {
+            Err(error) if error.exit == Exit::Usage => Vec::new(), // a release before 0.6.0
+            result => result?,
+        };
+        self.problems
+            .extend(obstacles.iter().map(|it| format!("{node}: {it}")));
+        Ok(())
+    }
+
+    fn add(&mut self, node: &str, mut steps: Vec<Replacement>) -> Result {
+        let source = &self.source;
+        for Replacement { path, old, new, .. } in &steps {
+            if old.iter().chain(new).any(|entry| entry.has_acl) {
+                self.problems.push(format!(
+                    "{path} has an ACL; run on {source}: rsync -aAR {} {node}:/",
+                    shell_quote(path)
+                ));
+            }
+            let verb = match (old, new) {
+                (None, _) => "created",
+                (_, None) => "removed",
+                _ => "replaced",
+            };
+            self.summary += &format!("{node}: {} will be {verb}.\n", strip_controls(path));
+        }
+
+        let files = Vec::from_iter(steps.iter_mut().filter(|step| step.digest().is_some()));
+        let contents = self.read(files.iter().map(|step| step.path.clone()).collect())?;
+        for (step, content) in files.into_iter().zip(contents) {
+            step.content = content;
+        }
+        if !steps.is_empty() {
+            self.changes.insert(node.into(), steps);
+        }
+        Ok(())
+    }
+
+    /// Returns the contents of the source's files, in base64.
+    fn read(&self, paths: Vec<String>) -> Result<Vec<String>> {
+        if paths.is_empty() {
+            return Ok(Vec::new());
+        }
+        let read_one = |path| self.call(&self.source, FootprintAction::Read { path });
+        let all = FootprintAction::ReadAll {
+            paths: paths.clone(),
+        };
+        match self.request(&self.source, all) {
+            Err(error) if error.exit == Exit::Usage => paths.into_iter().map(read_one).collect(),
+            result => Ok(result?),
+        }
+    }
+
+    /// Installs a change, and returns its backups. An earlier release takes one step at a time.
+    fn install(&self, node: &str, steps: &[Replacement]) -> Result<Vec<String>> {
+        let all = FootprintAction::Install {
+            steps: steps.into(),
+        };
+        match self.request(node, all) {
+            Err(error) if error.exit == Exit::Usage => {}
+            result => return Ok(result?),
+        }
+        let mut backups = Vec::new();
+        for step in steps.iter().cloned() {
+            let write = FootprintAction::Write {
+                path: step.path,
+                old: step.old.map(Box::new),
+                new: step.new.map(Box::new),
+                content: step.content,
+            };
+            backups.extend(self.call::<Option<String>>(node, write)?);
+        }
+        Ok(backups)
+    }
+
     pub fn run(&self) -> Result {
-        for (node, step) in &self.steps {
-            let backup: Option<String> = self.call(node, step.clone()).help(
-                "The copy is incomplete. Correct the cause and repeat it, with each link after its target.",
-            )?;
-            if let Some(backup) = backup {
-                say!("{node}: the previous file is kept as {backup}");
+        for (node, steps) in &self.changes {
+            let backups = self
+                .install(node, steps)
+                .help("Correct the cause, and repeat the command.")?;
+            for backup in backups {
+                say!(
+                    "{node}: the previous file is kept as {}",
+                    strip_controls(&backup)
+                );
             }
         }
         if self.group.sync_paths.is_empty() {
@@ -157,19 +256,17 @@ impl FileCopy {
                 agreed: Agreed::new(),
             },
         )?;
+        let changed = BTreeSet::from_iter(self.changes.values().flatten().map(|it| &it.path));
         for (node, own) in &trees {
             let mut agreed = Agreed::new();
             for (peer, theirs) in trees.iter().filter(|it| it.0 != node) {
-                let equal = own
-                    .entries
-                    .iter()
-                    .filter(|(path, it)| theirs.entries.get(*path) == Some(it));
-                agreed.insert(
-                    peer.to_string(),
-                    equal
-                        .map(|(path, it)| (path.clone(), fingerprint(Some(it))))
-                        .collect(),
-                );
+                let equal = agreed.entry(peer.to_string()).or_default();
+                for path in own.entries.keys().chain(changed.iter().copied()) {
+                    let entry = own.entries.get(path);
+                    if entry == theirs.entries.get(path) && self.group.syncs(path) {
+                        equal.insert(path.clone(), fingerprint(entry));
+                    }
+                }
             }
             self.call::<String>(
                 node,

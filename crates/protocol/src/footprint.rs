@@ -30,7 +30,15 @@ pub enum FootprintAction {
     Read {
         path: String,
     },
-    /// Replaces the entry `old` with `new`, and returns the path of the backup.
+    /// Like `Read`, for several files. Release 0.6.0 lacks it.
+    ReadAll {
+        paths: Vec<String>,
+    },
+    /// Makes a change completely or not at all, and returns the paths of the backups. Release 0.6.0 lacks it.
+    Install {
+        steps: Vec<Replacement>,
+    },
+    /// Installs a change of one step, and returns the path of the backup.
     Write {
         path: String,
         old: Option<Box<Entry>>,
@@ -61,6 +69,23 @@ pub enum FootprintAction {
     },
 }
 
+/// One step of a change of files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replacement {
+    pub path: String,
+    pub old: Option<Entry>,
+    pub new: Option<Entry>,
+    /// In base64.
+    pub content: String,
+}
+
+impl Replacement {
+    /// Returns the digest of the content that the step needs.
+    pub fn digest(&self) -> Option<u64> {
+        self.new.as_ref()?.digest()
+    }
+}
+
 /// The files below a group's `sync-path` lines on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tree {
@@ -74,12 +99,28 @@ pub struct Tree {
 }
 
 impl Tree {
+    /// Returns the root that `path` is, or lies in.
+    pub fn root_of(&self, path: &str) -> Option<&String> {
+        self.roots.iter().find(|root| is_within(path, root))
+    }
+
+    /// Returns the entries at and below `root`.
+    pub fn below<'a>(&'a self, root: &'a str) -> impl Iterator<Item = (&'a String, &'a Entry)> {
+        let entries = self.entries.iter();
+        entries.filter(move |(path, _)| is_within(path, root))
+    }
+
     /// Returns the directories that `other` lacks above the files of this tree.
     pub fn missing_parents(&self, other: &Tree) -> Entries {
         let mut parents = self.parents.clone();
         parents.retain(|path, _| !other.parents.contains_key(path));
         parents
     }
+}
+
+fn is_within(path: &str, directory: &str) -> bool {
+    let rest = path.strip_prefix(directory);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// What one node knows about the files of a group's services.
@@ -143,6 +184,18 @@ pub struct Entry {
 }
 
 impl Entry {
+    pub fn is_directory(&self) -> bool {
+        self.content == Content::Directory
+    }
+
+    /// Returns the digest of a regular file.
+    pub fn digest(&self) -> Option<u64> {
+        match self.content {
+            Content::File(digest) => Some(digest),
+            _ => None,
+        }
+    }
+
     /// Describes a path whose owner and mode are not compared.
     pub fn unread(content: Content) -> Entry {
         Entry {
@@ -166,7 +219,7 @@ pub enum Content {
     Store(String),
     /// The path is on a volume or a network file system, which is never accessed.
     Mounted,
-    /// The path is outside the configuration directories, so only its existence is compared.
+    /// Only its existence is compared, because it is outside the configuration directories or too large to be copied.
     Present,
 }
 

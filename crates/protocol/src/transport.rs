@@ -17,8 +17,8 @@ pub const KEEPALIVE: u8 = 0;
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the other end may send nothing.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum size of a request, which may contain a JSON-encoded configuration.
-const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
+/// The maximum size of a request, which may contain a JSON-encoded configuration and a group's copied files.
+const REQUEST_MAX: u64 = 20 * hotspare_config::limits::FILE as u64;
 
 /// Reads the request from standard input.
 pub fn read_line() -> io::Result<String> {

@@ -33,6 +33,13 @@ pub struct Problems {
 }
 
 impl Problems {
+    /// Describes each problem without its fix.
+    pub fn causes(&self) -> Vec<String> {
+        let all = self.tracked.iter().chain(&self.saved);
+        all.map(|it| it.describe().replacen(super::CANNOT_START, "", 1))
+            .collect()
+    }
+
     pub fn texts(&self) -> Vec<String> {
         self.tracked
             .iter()
@@ -142,6 +149,12 @@ impl GroupCheck<'_> {
                     problems.tracked.push(found.about(unit));
                 }
                 None
+            } else if settings.unit.is_stopped() && settings.unit.get("FreezerState") == "frozen" {
+                // Since version 256, this follows `systemctl thaw` during a suspension. Only an active unit can be thawed.
+                Some(problem(
+                    "systemd still regards it as frozen",
+                    "reboot this node",
+                ))
             } else if text.is_none() && unit.ends_with(".service") {
                 // Other types of unit need not have a file.
                 Some(unit_problem(unit, "the unit's files cannot be read"))

@@ -215,13 +215,7 @@ impl<'a> Findings<'a> {
             .flat_map(Entries::keys)
             .collect::<BTreeSet<_>>()
         {
-            if self.group.syncs(path)
-                || self
-                    .group
-                    .sync_paths
-                    .iter()
-                    .any(|it| Path::new(it).starts_with(path))
-            {
+            if self.group.syncs(path) || self.group.syncs_below(path) {
                 continue;
             }
             let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);

@@ -58,6 +58,9 @@ pub struct Drift {
     /// Make the files on the other candidates match those of NODE, and keep backups.
     #[arg(long, value_name = "NODE")]
     pub copy_from: Option<String>,
+    /// With --copy-from, also add `sync-path` lines for each PATH and for the service's new files.
+    #[arg(long, requires = "copy_from")]
+    pub follow: bool,
     /// Accept the differences until a file changes again. Unreplicated data is accepted only if PATH names it.
     #[arg(long, conflicts_with = "copy_from")]
     pub accept: bool,

@@ -1,0 +1,3 @@
+mod installing;
+mod merging;
+mod two_nodes;
