@@ -27,6 +27,10 @@ for fault in ("true", "systemctl kill -s STOP cluster-lease"):
                 t.assertEqual(primary.succeed("wc -l < /run/ticks"), ticks, request)
         primary.wait_until_fails(f"pgrep -x nginx || {IS_LOCKED}", timeout=30)
         t.assertEqual(primary.succeed("wc -l < /run/ticks"), ticks)
+        if primary.get_unit_property("nginx", "FreezerState") == "frozen":  # since systemd 256, a thaw leaves that behind
+            t.assertIn("regards it as frozen; reboot", primary.fail("hotspare doctor"))
+            standby.wait_until_succeeds("(! hotspare status) | grep frozen")
+            primary.reboot()
 
 with subtest("where mounts are forbidden, doctor says so and the group is killed"):
     primary, standby = protected(alpha, beta)
