@@ -294,24 +294,24 @@ class Events:
             standby.succeed("rm /run/ledger-broken")
 
     def typo(self) -> None:
-        """A typo fails on both candidates, and is then corrected on either one, without any further command."""
+        """A typo fails on both candidates, and is then corrected on either one. Only spreading that needs a command."""
         primary = self.site.holders("store")[0]
         standby = self.site.standby("store")
+        corrected = self._any(self.site.candidates)
         has_failed = f"journalctl -u ledger --since @{time.time():.0f} | grep 'invalid setting'"
         self._edit(primary, "typo")
-        with self.site.allowed.unservable(["store"], then=bounds.REPAIR):
-            try:
-                primary.execute("systemctl restart ledger")
-                standby.wait_until_succeeds(has_failed, timeout=bounds.REPAIR)
-                time.sleep(self.rng.uniform(0, 30))
-            finally:
-                self._any(self.site.candidates).succeed("echo corrected > /etc/ledger.conf")
         try:
+            with self.site.allowed.unservable(["store"], then=bounds.REPAIR):
+                try:
+                    primary.execute("systemctl restart ledger")
+                    standby.wait_until_succeeds(has_failed, timeout=bounds.REPAIR)
+                    time.sleep(self.rng.uniform(0, 30))
+                finally:
+                    corrected.succeed("echo corrected > /etc/ledger.conf")
             self.site.await_service()
-            self._await_copy("corrected")
-        finally:
-            for node in self.site.candidates:  # a surprise must not spoil the later events
-                node.succeed("grep corrected /etc/ledger.conf || echo corrected > /etc/ledger.conf")
+        finally:  # a surprise must not spoil the later events
+            self._run(corrected, f"drift --group store --copy-from {corrected.name} /etc/ledger.conf --yes")
+        self._await_copy("corrected")
 
     def full_volume(self) -> None:
         """The ledger keeps crashing on a full volume, which no move can help."""

@@ -1,4 +1,4 @@
-# `setup --copy-from` copies a service's files, a later edit follows by itself, and the standby serves it after a power cut.
+# `setup --copy-from` copies a service's files, a later edit follows by itself, and a typo does not.
 # lab-packages: openssh-server openssh-client
 from data_site import run
 from packages import logins
@@ -25,6 +25,8 @@ with subtest("an edit follows without SSH"):
     beta.wait_until_succeeds(f"grep second {SITE}")
     alpha.wait_until_succeeds("hotspare status")
 
-with subtest("the standby serves the edit after a power cut"):
+with subtest("a typo is undone on the standby, which serves the earlier edit after a power cut"):
+    alpha.succeed(f"sed -i s/listen/lisen/ {SITE}")
+    alpha.wait_until_succeeds("(! hotspare status) | grep 'has undone'")
     alpha.crash()
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip:8080/ | grep -x 'second edition on beta'")

@@ -62,6 +62,23 @@ with subtest("a large change follows without SSH"):
     for node in (alpha, beta):
         node.succeed("systemctl start ssh")
 
+with subtest("4000 small files arrive within 30 s"):
+    alpha.succeed("mkdir /etc/shop/many; cd /etc/shop/many; for n in $(seq 4000); do printf '%0200d' $n > $n; done")
+    beta.wait_until_succeeds("test $(ls /etc/shop/many | wc -l) = 4000", timeout=30)
+    alpha.succeed("rm -r /etc/shop/many")
+    await_copy()
+
+with subtest("a file that cannot be replaced leaves no half change, and does not hold up a later one"):
+    beta.succeed("mount --bind /etc/shop/b /etc/shop/b")
+    alpha.succeed("echo stuck | tee /etc/shop/{a,b}")
+    await_degraded("has undone")
+    alpha.succeed("echo later > /etc/shop/other")
+    beta.wait_for_file("/etc/shop/other", timeout=30)
+    beta.wait_until_succeeds("grep 2 /etc/shop/a")
+    alpha.succeed("echo 2 > /etc/shop/a; echo 1 > /etc/shop/b")
+    beta.succeed("umount /etc/shop/b")
+    alpha.wait_until_succeeds("hotspare status", timeout=90)
+
 with subtest("an edit on the standby is kept, and holds back the rest of the change"):
     beta.succeed("echo own > /etc/shop/b")
     alpha.succeed("echo 3 | tee /etc/shop/{a,b}")

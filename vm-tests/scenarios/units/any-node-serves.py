@@ -9,7 +9,7 @@ import os, signal, socket, sys
 name, port = sys.argv[1], int(sys.argv[2])
 def has(flag):
     return os.path.exists(f"/run/{name}.{flag}")
-assert not has("broken")
+assert not has("broken") and not (name == "edited" and "typo" in open("/etc/edited.conf").read())
 never_connected = has("outage")
 server = socket.create_server(("", port))
 while True:
@@ -23,12 +23,13 @@ while True:
             pass
 """
 NODES = (alpha, beta, witness)
-PORTS = {name: 8001 + n for n, name in enumerate(("killed", "hidden", "front", "typo", "minor", "healthy", "backend"))}
+PORTS = {name: 8001 + n for n, name in enumerate(("killed", "hidden", "front", "typo", "minor", "healthy", "backend", "edited", "beside"))}
 GROUPS = {
     "killed": "",
     "hidden": f'unit "front.service"; on-hang "failover"; probe "http" "http://127.0.0.1:{PORTS["front"]}/" timeout="3s";',
     "typo": "",
     "minor": 'unit "healthy.service";',
+    "edited": 'unit "beside.service"; footprint "enforce";',
     "backend": f'busy-timeout "20s"; probe "http" "http://127.0.0.1:{PORTS["backend"]}/" interval="1s" timeout="3s";',
 }
 
@@ -47,18 +48,23 @@ def epoch(name):
 
 for node in NODES:
     (node.root / "srv/server.py").write_text(SERVER)
-    for name in ("front", "healthy"):
+    (node.root / "etc/edited.conf").write_text("")
+    for name in ("front", "healthy", "beside"):
         (node.root / f"etc/systemd/system/{name}.service").write_text(service(name))
 for name, settings in GROUPS.items():
     add_group(NODES, name, {"service": service(name)}, settings)
 start_all()
+for node in (alpha, beta):
+    node.succeed("systemctl start hotspare-footprint")
 alpha.wait_until_succeeds("hotspare status", timeout=90)
 for name in PORTS:
     serves(name, alpha, by=time.monotonic() + 20)
 
 beta.succeed("touch /run/{killed,typo,minor}.broken /run/backend.outage")
 alpha.succeed("touch /run/{typo,minor}.broken /run/backend.outage /run/hidden.hang")
-alpha.succeed("systemctl kill --kill-whom=main -s KILL killed; systemctl restart typo minor")
+for node in (alpha, beta):
+    node.succeed("echo typo > /etc/edited.conf")
+alpha.succeed("systemctl kill --kill-whom=main -s KILL killed; systemctl restart typo minor edited")
 client.succeed(*[f"nc -z alpha {PORTS['hidden']}"] * 2)
 began = time.monotonic()
 
@@ -69,6 +75,8 @@ with subtest("after one crash, the group returns from a standby on which it cann
 with subtest("status says what is tried next, and when"):
     log.info(alpha.wait_until_succeeds("(! hotspare status) > /run/status; grep -qE 'typo.* moves to alpha in [0-9]+ s' /run/status; cat /run/status"))
     alpha.succeed("rm /run/typo.broken")
+    beta.wait_until_succeeds("journalctl -u edited.service UNIT_RESULT=exit-code -o cat | grep .")
+    alpha.succeed("echo corrected > /etc/edited.conf")
     repaired = time.monotonic()
 
 with subtest("a service that started during a backend's outage gets a fresh start"):
@@ -83,6 +91,9 @@ with subtest("another member's probe does not hide a hang"):
 with subtest("while nothing serves, a repair on the standby has its effect within a minute"):
     serves("typo", alpha, by=repaired + 60)
 
+with subtest("so does an edit of the service's files there, even beside a healthy member"):
+    serves("edited", alpha, by=repaired + 60)
+
 with subtest("a former primary keeps no failed unit"):
     beta.wait_until_fails("systemctl is-failed killed")
 
@@ -90,4 +101,4 @@ with subtest("a healthy member has stayed meanwhile, and moves once the unit is 
     t.assertEqual(epoch("minor"), 2)
     alpha.succeed("rm /run/minor.broken; systemctl restart minor")
     serves("minor", alpha, by=time.monotonic() + 15)
-    t.assertEqual([epoch(name) for name in GROUPS], [3, 2, 3, 3, 3])
+    t.assertEqual([epoch(name) for name in GROUPS], [3, 2, 3, 3, 3, 3])
