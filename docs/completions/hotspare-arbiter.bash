@@ -23,7 +23,7 @@ _hotspare__arbiter() {
 
     case "${cmd}" in
         hotspare__arbiter)
-            opts="-h --config --config-dir --node --state --check --format-disk --cluster --test-disk --quorum-disk --help"
+            opts="-h --config --config-dir --node --state --check --format-disk --cluster --test-disk --quorum-disk --await-dismissal --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

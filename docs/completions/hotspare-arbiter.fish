@@ -7,4 +7,5 @@ complete -c hotspare-arbiter -l cluster -d 'Name of the cluster that will use th
 complete -c hotspare-arbiter -l test-disk -d 'Test a formatted quorum disk, and print its line for the configuration' -r -F
 complete -c hotspare-arbiter -l quorum-disk -d 'Run the voter of this quorum disk instead of the node\'s own' -r
 complete -c hotspare-arbiter -l check -d 'Check the configuration, key and registers, then exit'
+complete -c hotspare-arbiter -l await-dismissal -d 'During a shutdown, wait until no primary needs the running arbiter'
 complete -c hotspare-arbiter -s h -l help -d 'Print help (see more with \'--help\')'

@@ -23,7 +23,7 @@ _hotspare__footprint() {
 
     case "${cmd}" in
         hotspare__footprint)
-            opts="-h --every --install --help"
+            opts="-h --every --install --job --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

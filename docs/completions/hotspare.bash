@@ -743,7 +743,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__drift)
-            opts="-h --group --copy-from --accept --dry-run --yes --every --help"
+            opts="-h --group --copy-from --follow --accept --dry-run --yes --every --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

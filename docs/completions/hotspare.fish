@@ -270,6 +270,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand drill" -s h -l help -d
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l group -d 'Only this group [default: all]' -r -f -a "(hotspare names groups 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l copy-from -d 'Make the files on the other candidates match those of NODE, and keep backups' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l every -d 'Compare the files at this interval and publish the results (hotspare-footprint.service)' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l follow -d 'With --copy-from, also add `sync-path` lines for each PATH and for the service\'s new files'
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l accept -d 'Accept the differences until a file changes again. Unreplicated data is accepted only if PATH names it'
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l dry-run -d 'Show the plan without changing anything'
 complete -c hotspare -n "__fish_hotspare_using_subcommand drift" -l yes -d 'Do not ask for confirmation'
