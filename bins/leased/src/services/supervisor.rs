@@ -280,6 +280,14 @@ impl Supervisor {
     pub fn poll(&mut self, holding: Option<Holding>, now: Instant) -> Option<Decision> {
         let epoch = holding.as_ref().map(|holding| holding.epoch);
         if epoch != self.term.epoch {
+            // A term that has not ended in a fault outdates the failures before it.
+            if self
+                .term
+                .epoch
+                .is_some_and(|it| it.0 != self.history.attempt.epoch)
+            {
+                self.history = History::default();
+            }
             self.term = Term {
                 epoch,
                 fresh_since: (epoch == self.resumed).then_some(now),
