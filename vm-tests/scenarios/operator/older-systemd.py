@@ -19,7 +19,7 @@ def stays(node, epoch: int) -> None:
     """Nothing has moved, and everything is up."""
     node.wait_until_succeeds("systemctl is-active nginx cluster-address-1")
     client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {node.name}")
-    node.wait_until_succeeds(f"(hotspare status -v || true) | grep 'primary: serving$'")
+    node.wait_until_succeeds(f"(hotspare status -v || true) | grep 'primary: serving$'", timeout=30 + 10)  # a crash is reported for 30 s
     assert f"primary     {node.name} (epoch {epoch}," in node.succeed("hotspare status -v || true")
 
 
