@@ -27,6 +27,8 @@ use std::time::{Duration, Instant};
 const PAGES_PER_EXCHANGE: usize = 4;
 /// A candidate's monitor counts as stopped after this time without a message.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The room that the lease client's report to the other nodes usually has for findings, in bytes.
+const FINDINGS_TEXT_MAX: usize = 480;
 
 /// The observations that all groups share in one round.
 pub struct Round {
@@ -305,13 +307,22 @@ impl GroupMonitor {
     /// Sends the pages `send` and the messages about copied files, and handles those that have arrived.
     pub fn relay(&mut self, group: &str, mut send: Vec<Vec<u8>>) {
         let mut faults = self.findings.faults.clone();
+        let mut notices = self.findings.notices.clone();
         if let Some(sync) = &mut self.sync {
             send.extend(sync.messages());
-            faults.extend(sync.faults().map(|it| strip_controls(it)));
+            faults.splice(..0, sync.faults().map(|it| strip_controls(it)));
+            // A command that was cut off would do something else, so the later findings wait their turn.
+            let mut length = 0;
+            for texts in [&mut faults, &mut notices] {
+                texts.retain(|text| {
+                    length += text.len();
+                    length <= FINDINGS_TEXT_MAX || length == text.len()
+                });
+            }
         }
         let request = ControlRequest::Footprint {
             group: group.into(),
-            notices: self.findings.notices.clone(),
+            notices,
             faults,
             send,
         };

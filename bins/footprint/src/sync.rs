@@ -33,6 +33,8 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 const BUSY_TIME: Duration = Duration::from_secs(3);
 /// A peer learns of a new offer within this time.
 const NOTICE_TIME: Duration = Duration::from_secs(6);
+/// A command names the roots of its paths if these take more bytes.
+const PATHS_TEXT_MAX: usize = 110;
 
 struct Peer {
     download: Download,
@@ -70,9 +72,10 @@ pub fn copy_command(group: &Group, source: &str, paths: &Paths) -> String {
             .iter()
             .any(|it| std::path::Path::new(it).starts_with(root))
     };
-    let named = match paths.len() {
-        ..=2 => Vec::from_iter(paths),
-        _ => Vec::from_iter(group.sync_paths.iter().filter(is_needed)),
+    let named = if paths.iter().map(|path| path.len() + 1).sum::<usize>() <= PATHS_TEXT_MAX {
+        Vec::from_iter(paths)
+    } else {
+        Vec::from_iter(group.sync_paths.iter().filter(is_needed))
     };
     for path in named {
         command += &format!(" {}", shell_quote(path));

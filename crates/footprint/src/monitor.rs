@@ -1,13 +1,13 @@
 //! Starts `hotspare-footprint`, and waits for its work.
 
+use super::copy::{ancestors, history::History};
 use super::files::fingerprint;
-use super::{UNIT, load, tree};
+use super::{UNIT, tree};
 use hotspare_config::Group;
 use hotspare_daemon::{clock, say_error};
 use hotspare_ipc::health::runs_here;
 use hotspare_os::failure;
 use hotspare_os::{prelude::*, wait};
-use hotspare_protocol::footprint::Agreed;
 use hotspare_volume_steps::scope::LocalScope;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -45,25 +45,24 @@ pub fn await_copies() {
     else {
         return;
     };
-    let is_recent = |path: &String| {
-        let changed = std::fs::symlink_metadata(path).map_or(0, |it| it.ctime().cast_unsigned());
+    let is_recent = |path: &str| {
+        let file = ancestors(path).find_map(|it| std::fs::symlink_metadata(it).ok());
+        let changed = file.map_or(0, |it| it.ctime().cast_unsigned());
         clock::unix_time().abs_diff(changed) < COPY_TIME.as_secs()
     };
     let is_pending = |group: &Group| -> io::Result<bool> {
-        let entries = tree::read(&tree::list(&group.sync_paths, &scope))?
-            .0
-            .entries;
-        let own = entries
+        let (tree, _) = tree::read(&tree::list(&group.sync_paths, &scope))?;
+        let history = History::load(group)?;
+        let mut peers = history
+            .agreed
             .iter()
-            .map(|(path, it)| (path.clone(), fingerprint(Some(it))))
-            .collect();
-        let agreed: Agreed = load(group, "agreed")?;
-        Ok(entries.keys().any(is_recent)
-            && group
-                .candidates
-                .iter()
-                .filter_map(|it| agreed.get(it))
-                .any(|it| *it != own))
+            .filter(|(peer, _)| group.candidates.contains(peer));
+        Ok(peers.any(|(peer, base)| {
+            tree.entries.keys().chain(base.keys()).any(|path| {
+                let current = fingerprint(tree.entries.get(path));
+                history.is_on_its_way(peer, path, current) && is_recent(path)
+            })
+        }))
     };
 
     for group in config

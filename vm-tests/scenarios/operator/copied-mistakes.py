@@ -7,7 +7,7 @@ from data_site import run
 from packages import logins
 
 PORTS = {"nginx": 8080, "apache2": 8081, "haproxy": 8082, "shop": 8083}
-# It has no configuration test.
+# It has no configuration test, and its unit writes one of its files.
 SHOP = """#!/usr/bin/python3
 import http.server, json
 port = json.load(open("/etc/shop/shop.json"))["port"]
@@ -17,7 +17,7 @@ FILES = {
     "/usr/local/bin/shop": SHOP,
     "/etc/shop/shop.json": '{"port": 8083}\n',
     "/etc/shop/motd": "welcome\n",
-    "/etc/systemd/system/shop.service": "[Service]\nUser=nobody\nExecStart=/usr/local/bin/shop\n",
+    "/etc/systemd/system/shop.service": "[Service]\nUser=nobody\nExecStartPre=+sh -c 'echo generated > /etc/shop/motd'\nExecStart=/usr/local/bin/shop\n",
     "/etc/nginx/conf.d/shop.conf": "server { listen 8080; return 200 good; }\n",
 }
 FRONTEND = "frontend shop\n  bind :8082\n  http-request return status 200\n"
@@ -47,7 +47,7 @@ def cut_power(primary, standby):
 
 
 def await_ok():
-    witness.wait_until_succeeds("hotspare status", timeout=150)
+    witness.wait_until_succeeds("hotspare status -v", timeout=150)
 
 
 for node in (alpha, beta, witness):

@@ -39,8 +39,8 @@ pub struct LocalFiles {
     /// When they last differed from the reading before.
     pub changed_at: Option<Instant>,
     pub history: History,
-    /// The term in which a file was last edited.
-    pub edited_in: Option<SystemTime>,
+    /// The paths that have changed during this term.
+    edited: Paths,
     pub installed_at: Option<SystemTime>,
     has_served: bool,
     stored_history: History,
@@ -74,7 +74,7 @@ impl LocalFiles {
             read_at: None,
             changed_at: None,
             history: History::default(),
-            edited_in: None,
+            edited: Paths::new(),
             installed_at: None,
             has_served: false,
             stored_history: History::default(),
@@ -124,7 +124,12 @@ impl LocalFiles {
         })
     }
 
-    pub fn is_settled(&self) -> bool {
+    /// Returns whether an administrator or the service has changed `path` during this term.
+    pub fn was_edited(&self, path: &str) -> bool {
+        self.edited.contains(path) || self.changing.contains_key(path)
+    }
+
+    fn is_settled(&self) -> bool {
         self.latest == self.listing
     }
 
@@ -135,6 +140,7 @@ impl LocalFiles {
             .and_then(|it| it.modified());
         if self.term != term.as_ref().ok().copied() {
             self.term = term.ok();
+            self.edited.clear();
             self.has_served = false;
             self.is_published = false;
         }
@@ -195,12 +201,10 @@ impl LocalFiles {
         };
         let peers = group.candidates.iter().filter(|it| **it != self.me);
         let mounts = mounts(group)?;
-        if self
+        let edited = self
             .history
-            .observe(peers, &tree, &mounts, clock::unix_time(), is_edit)
-        {
-            self.edited_in = self.term;
-        }
+            .observe(peers, &tree, &mounts, clock::unix_time(), is_edit);
+        self.edited.extend(edited);
 
         if tree != self.tree {
             self.has_served = false;

@@ -4,17 +4,17 @@
 
 use super::local::LocalFiles;
 use super::{copy_command, with_fix};
-use crate::group::summarise;
 use hotspare_config::{Group, is_own_unit};
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::cgroup;
 use hotspare_footprint::copy::fallback::{WorkingSet, way_back};
 use hotspare_footprint::copy::merge::Paths;
-use hotspare_footprint::copy::sandbox::{Check, Lock};
+use hotspare_footprint::copy::sandbox::{Check, Lock, backups};
 use hotspare_footprint::versions;
 use hotspare_ipc::Role;
 use hotspare_ipc::strays::units_in;
 use hotspare_node::control;
+use hotspare_protocol::footprint::Replacement;
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -110,6 +110,8 @@ pub struct StartWatch {
     healthy: Option<(SystemTime, Instant)>,
     /// The start that the files were last compared with.
     judged: Option<SystemTime>,
+    /// Why the earlier files are not tried, until the service serves.
+    obstacle: Option<String>,
     pub report: Option<String>,
 }
 
@@ -131,13 +133,13 @@ impl StartWatch {
             None => return_to_newer(files, scope, lock),
             Some(_) => self.watch(files, scope, lock),
         };
-        self.report = describe_fallback(files);
+        self.report = describe_fallback(files).or(self.obstacle.clone());
         result
     }
 
     fn watch(&mut self, files: &mut LocalFiles, scope: &LocalScope, lock: &Lock) -> io::Result<()> {
         let started = oldest_start(&files.group);
-        if self.is_over && (files.has_served() || started == self.judged) {
+        if self.is_over && (files.has_served() || started.is_some() && started == self.judged) {
             return Ok(());
         }
         let health = health(&files.group, &files.me);
@@ -151,54 +153,86 @@ impl StartWatch {
         let has_served = self
             .healthy
             .is_some_and(|(_, since)| since.elapsed() >= PROOF_TIME);
-        if health == Health::Serving && !has_served || !files.is_settled() {
+        if health == Health::Serving && !has_served {
             return Ok(());
         }
-
-        // An administrator who edits the files here gets what one machine would do.
-        let has_older = !files.history.set_aside.is_empty();
-        if !self.is_over && files.edited_in != self.term {
-            let starts = starts(&files.group);
-            if self.attempts.should_exchange(&starts, health, has_older) {
-                if has_older {
-                    return_to_newer(files, scope, lock)?;
-                } else if !fall_back(files, scope, lock)? {
-                    self.attempts = Attempts::default();
-                    self.is_over = true;
-                    return Ok(());
-                }
-                self.attempts
-                    .note_exchange(&self::starts(&files.group), !has_older);
-            }
+        if !self.is_over {
+            self.try_other_files(health, files, scope, lock)?;
         }
-        if let (true, Some(started)) = (has_served, started) {
+        if has_served {
             self.is_over = true;
-            self.judged = Some(started);
-            if files.history.set_aside.is_empty() && files.predate(started) {
+            self.obstacle = None;
+            self.judged = started;
+            let is_proven = first_activation(&files.group).is_some_and(|at| files.predate(at));
+            if is_proven && files.history.set_aside.is_empty() {
                 files.keep_as_working(scope)?;
             }
         }
         Ok(())
     }
+
+    fn try_other_files(
+        &mut self,
+        health: Health,
+        files: &mut LocalFiles,
+        scope: &LocalScope,
+        lock: &Lock,
+    ) -> io::Result<()> {
+        let has_older = !files.history.set_aside.is_empty();
+        if !self
+            .attempts
+            .should_exchange(&starts(&files.group), health, has_older)
+        {
+            return Ok(());
+        }
+        if has_older {
+            return_to_newer(files, scope, lock)?;
+        } else if !self.fall_back(files, scope, lock)? {
+            self.attempts = Attempts::default();
+            self.is_over = true;
+            self.judged = None;
+            return Ok(());
+        }
+        self.attempts
+            .note_exchange(&starts(&files.group), !has_older);
+        Ok(())
+    }
+
+    /// Installs the last files that worked, and returns whether there are any to try.
+    fn fall_back(
+        &mut self,
+        files: &mut LocalFiles,
+        scope: &LocalScope,
+        lock: &Lock,
+    ) -> io::Result<bool> {
+        let Some(working) = WorkingSet::load(&files.group)? else {
+            return Ok(false);
+        };
+        let mut steps = working.steps(&files.tree);
+        // An administrator may be at work on these, or the service generates them.
+        steps.retain(|step| !files.was_edited(&step.path));
+        if steps.is_empty() {
+            return Ok(false);
+        }
+        if working.is_outdated(&files.group, &steps, scope)? {
+            let problem = format!("does not try the earlier {}", names(&steps));
+            let reason = format!("the service has changed since; see {}", backups().display());
+            self.obstacle = Some(with_fix(&problem, &reason));
+            return Ok(false);
+        }
+        files.history.set_aside = way_back(&steps, &files.contents);
+        files.save_history()?;
+        let what = "the service has failed to start; trying the last working";
+        let result = files.install(steps, Check::None, what, scope, lock);
+        if result.is_err() {
+            files.history.set_aside.clear();
+        }
+        result.map(|()| true)
+    }
 }
 
-/// Installs the last files that worked, and returns whether there are any to try.
-fn fall_back(files: &mut LocalFiles, scope: &LocalScope, lock: &Lock) -> io::Result<bool> {
-    let Some(working) = WorkingSet::load(&files.group)? else {
-        return Ok(false);
-    };
-    let steps = working.steps(&files.tree);
-    if steps.is_empty() || working.is_outdated(&files.group, &steps, scope)? {
-        return Ok(false);
-    }
-    files.history.set_aside = way_back(&steps, &files.contents);
-    files.save_history()?;
-    let what = "the service has failed to start; trying the last working";
-    let result = files.install(steps, Check::None, what, scope, lock);
-    if result.is_err() {
-        files.history.set_aside.clear();
-    }
-    result.map(|()| true)
+fn names(steps: &[Replacement]) -> String {
+    Vec::from_iter(steps.iter().map(|step| step.path.as_str())).join(", ")
 }
 
 fn return_to_newer(files: &mut LocalFiles, scope: &LocalScope, lock: &Lock) -> io::Result<()> {
@@ -213,17 +247,16 @@ fn return_to_newer(files: &mut LocalFiles, scope: &LocalScope, lock: &Lock) -> i
 
 fn describe_fallback(files: &LocalFiles) -> Option<String> {
     let paths = Paths::from_iter(files.history.set_aside.iter().map(|step| step.path.clone()));
-    let names = match paths.len() {
-        1..=3 => Vec::from_iter(paths.iter().cloned()).join(", "),
-        _ => summarise(&paths)?,
-    };
+    if paths.is_empty() {
+        return None;
+    }
     let other = files.group.candidates.iter().find(|it| **it != files.me)?;
     let fix = copy_command(&files.group, other, &paths);
-    let problem =
-        format!("uses the earlier {names}, because the service failed to start with the newer");
+    let names = names(&files.history.set_aside);
+    let problem = format!("failed to start with newer files, and uses the earlier {names}");
     Some(with_fix(
         &problem,
-        &format!("correct that on {other}, and run: {fix}"),
+        &format!("correct them on {other}, and run: {fix}"),
     ))
 }
 
@@ -234,6 +267,17 @@ fn oldest_start(group: &Group) -> Option<SystemTime> {
     // systemd creates this link when a unit starts its first process.
     let link = |unit| super::local::change_time(format!("/run/systemd/units/invocation:{unit}"));
     services.chain(group.units.clone()).filter_map(link).min()
+}
+
+/// Returns when the first of the running services became active. It may generate files until then.
+fn first_activation(group: &Group) -> Option<SystemTime> {
+    let units = versions::units(group);
+    let running = units.iter().filter(|unit| unit.state() == "active");
+    let services = running.filter(|unit| unit.get("Id").ends_with(".service"));
+    let micros = services
+        .map(|unit| unit.value("ActiveEnterTimestamp"))
+        .min()?;
+    Some(SystemTime::UNIX_EPOCH + Duration::from_micros(micros))
 }
 
 fn starts(group: &Group) -> Vec<Start> {

@@ -69,8 +69,10 @@ impl WorkingSet {
         scope: &LocalScope,
     ) -> io::Result<bool> {
         let programs = versions::programs(group, scope);
+        // A copied program returns together with its files, so only data that it may have migrated is at risk.
+        let has_data = !group.data_units().is_empty() || group.replica.is_some();
         Ok(programs != self.programs
-            || steps.iter().any(|step| programs.contains(&step.path))
+            || has_data && steps.iter().any(|step| programs.contains(&step.path))
             || !versions::differences(&self.tree.versions, scope)?.is_empty())
     }
 }

@@ -127,7 +127,7 @@ impl History {
         }
     }
 
-    /// Records the current files as one `change`. Returns whether any of the differences `is_edit`, which means that
+    /// Records the current files as one `change`. Returns the paths whose difference `is_edit`, which means that
     /// it was made on the primary or received from it.
     pub fn observe<'a>(
         &mut self,
@@ -136,10 +136,10 @@ impl History {
         mounts: &Mounts,
         change: u64,
         is_edit: impl Fn(&str) -> bool,
-    ) -> bool {
+    ) -> BTreeSet<String> {
         self.note_mounts(tree, mounts);
         let absent = BTreeSet::from_iter(tree.roots.iter().filter(|root| is_absent(tree, root)));
-        let mut has_edits = false;
+        let mut edited = BTreeSet::new();
         for peer in peers {
             let base = self.agreed.entry(peer.clone()).or_default();
             let lineages = self.lineages.entry(peer.clone()).or_default();
@@ -164,7 +164,9 @@ impl History {
                 let is_lost =
                     absent.contains(root) && previous != MISSING || self.remounted.contains(root);
                 let is_edit = is_edit(&path);
-                has_edits |= is_edit;
+                if is_edit {
+                    edited.insert(path.clone());
+                }
                 let lineage = lineages
                     .entry(path)
                     .or_insert_with(|| Lineage::starting_with(previous));
@@ -181,7 +183,7 @@ impl History {
                 }
             }
         }
-        has_edits
+        edited
     }
 
     /// Returns whether the files at `path` have been observed before.
@@ -270,6 +272,15 @@ impl History {
     /// Returns whether `path` has changed here since it was equal on `peer`.
     pub fn has_changed(&self, peer: &str, path: &str) -> bool {
         self.lineage(peer, path).is_some()
+    }
+
+    /// Returns whether the local `path`, which has this fingerprint, may still reach `peer` by itself.
+    pub fn is_on_its_way(&self, peer: &str, path: &str, fingerprint: u64) -> bool {
+        let base = self.base(peer, path);
+        let lineage = self.lineage(peer, path);
+        fingerprint != base
+            && lineage.is_none_or(|it| it.versions[0].fingerprint == base)
+            && self.set_aside.iter().all(|step| step.path != path)
     }
 
     pub fn is_stranded(&self, peer: &str, path: &str) -> bool {

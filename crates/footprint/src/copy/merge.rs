@@ -135,11 +135,7 @@ impl Standby<'_> {
                 stuck.extend(changes.into_iter().map(|change| (root, change)));
             }
         }
-        merge.changes = independent(
-            copies
-                .into_iter()
-                .map(|(path, (_, changes))| (path, changes)),
-        );
+        merge.changes = independent(copies);
         merge
     }
 
@@ -170,10 +166,11 @@ impl Standby<'_> {
     }
 }
 
-/// Groups the paths that have a change in common.
-fn independent<'a>(copies: impl Iterator<Item = (&'a String, BTreeSet<u64>)>) -> Vec<Paths> {
-    let mut groups: Vec<(BTreeSet<u64>, Paths)> = Vec::new();
-    for (path, changes) in copies {
+/// Groups the paths of each root that have a change in common.
+fn independent(copies: BTreeMap<&String, (&String, BTreeSet<u64>)>) -> Vec<Paths> {
+    let mut groups: Vec<(BTreeSet<_>, Paths)> = Vec::new();
+    for (path, (root, changes)) in copies {
+        let changes = BTreeSet::from_iter(changes.into_iter().map(|change| (change, root)));
         let mut joined = (changes.clone(), Paths::from([path.clone()]));
         for mut group in groups.extract_if(.., |(others, _)| !others.is_disjoint(&changes)) {
             group.0.extend(joined.0);
