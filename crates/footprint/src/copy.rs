@@ -200,7 +200,7 @@ pub fn admit(group: &Group, steps: &[Replacement], scope: &LocalScope) -> io::Re
         if let Some(Content::Link(link)) = step.new.as_ref().map(|new| &new.content)
             && !is_synced
             && is_dangling(&path.with_file_name(link))
-            && !(step.old.is_some() && !path.exists())
+            && (step.old.is_none() || path.exists())
         {
             return Err(refuse(&format!(
                 "it would become a link to {link}, which does not exist on this node"

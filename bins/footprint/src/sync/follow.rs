@@ -206,7 +206,7 @@ impl Rejection {
                 format!(
                     "run on {}: mkdir -p {}",
                     files.me,
-                    shell_quote(&directory.to_string_lossy())
+                    shell_quote(directory.to_string_lossy())
                 )
             }
             Some((_, quoted)) => {
