@@ -72,7 +72,7 @@ with subtest("a typo in each service's configuration"):
         "echo , >> /etc/shop/shop.json",
     )
     log.info(reports("undone alpha.s change of /etc/nginx", "undone alpha.s change of /etc/apache2", "undone alpha.s change of /etc/haproxy"))
-    beta.succeed("grep , /etc/shop/shop.json")
+    beta.wait_until_succeeds("grep , /etc/shop/shop.json")
     cut_power(alpha, beta)
 
 with subtest("the older file never travels back, and the corrections on the former primary need one command each"):
@@ -93,7 +93,7 @@ with subtest("a new file outside the paths, a removed directory, an emptied file
         "rm /etc/shop/shop.json",
     )
     log.info(reports("undone beta.s change of /etc/nginx", "keeps /etc/apache2", "undone beta.s change of /etc/haproxy"))
-    alpha.fail("test -e /etc/shop/shop.json")
+    alpha.wait_until_fails("test -e /etc/shop/shop.json")
     cut_power(beta, alpha)
     reports("uses the earlier /etc/shop/shop.json")
     run(alpha, "hotspare drift --copy-from beta --group nginx --follow --yes")
@@ -110,6 +110,6 @@ with subtest("a mount over the directory, a disabled module, one node's own addr
         "chmod 600 /etc/shop/shop.json",
     )
     log.info(reports("alpha has other mounts", "undone alpha.s change of /etc/apache2"))
-    beta.succeed("grep 192.0.2.1 /etc/haproxy/haproxy.cfg", "stat -c %a /etc/shop/shop.json | grep 600")
+    beta.wait_until_succeeds("grep 192.0.2.1 /etc/haproxy/haproxy.cfg && stat -c %a /etc/shop/shop.json | grep 600")
     cut_power(alpha, beta)
     log.info(reports("uses the earlier /etc/haproxy/haproxy.cfg", "uses the earlier /etc/shop/shop.json"))
