@@ -69,14 +69,14 @@ with subtest("4000 small files arrive within 30 s"):
     await_copy()
 
 with subtest("a file that cannot be replaced leaves no half change, and does not hold up a later one"):
-    beta.succeed("mount --bind /etc/shop/b /etc/shop/b")
-    alpha.succeed("echo stuck | tee /etc/shop/{a,b}")
+    beta.succeed("touch /etc/shop/new/leftover~")
+    alpha.succeed("mv /etc/shop/new /root; echo stuck | tee /etc/shop/{a,new}")
     await_degraded("has undone")
     alpha.succeed("echo later > /etc/shop/other")
     beta.wait_for_file("/etc/shop/other", timeout=30)
     beta.wait_until_succeeds("grep 2 /etc/shop/a")
-    alpha.succeed("echo 2 > /etc/shop/a; echo 1 > /etc/shop/b")
-    beta.succeed("umount /etc/shop/b")
+    alpha.succeed("echo 2 > /etc/shop/a; rm /etc/shop/new; mv /root/new /etc/shop")
+    beta.succeed("rm /etc/shop/new/leftover~")
     alpha.wait_until_succeeds("hotspare status", timeout=90)
 
 with subtest("an edit on the standby is kept, and holds back the rest of the change"):
