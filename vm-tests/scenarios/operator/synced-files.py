@@ -76,8 +76,9 @@ with subtest("a file that cannot be replaced leaves no half change, and does not
     beta.wait_for_file("/etc/shop/other", timeout=30)
     beta.wait_until_succeeds("grep 2 /etc/shop/a")
     alpha.succeed("echo 2 > /etc/shop/a; rm /etc/shop/new; mv /root/new /etc/shop")
-    beta.succeed("rm /etc/shop/new/leftover~")
     alpha.wait_until_succeeds("hotspare status", timeout=90)
+    beta.succeed("rm /etc/shop/new/leftover~")
+    await_copy()
 
 with subtest("an edit on the standby is kept, and holds back the rest of the change"):
     beta.succeed("echo own > /etc/shop/b")
