@@ -9,7 +9,7 @@ from packages import logins
 
 SETUP = "hotspare setup alpha beta witness --witness witness --address 192.0.2.100/24 --outage-budget 8s --unit nginx.service"
 STATE = "/var/lib/hotspare-footprint"
-FILES = "cd /etc; find shop -printf '%p %u %m %l\\n' -type f -exec cksum {} + | sort"
+FILES = "cd /etc; find shop -printf '%p %u %l %m\\n' -type f -exec cksum {} + | sort"
 
 
 def await_copy():
