@@ -29,7 +29,7 @@ pub fn last_change() -> Option<SystemTime> {
 fn query(arguments: Vec<String>) -> io::Result<String> {
     type Cache = BTreeMap<(SystemTime, Vec<String>), String>;
     static CACHE: Mutex<Cache> = Mutex::new(Cache::new());
-    let Some(state) = last_change() else {
+    let (Some(state), Some(program)) = (last_change(), process::find("dpkg-query")) else {
         return Ok(String::new());
     };
     let mut cache = CACHE.lock().expect("no holder panics");
@@ -38,7 +38,7 @@ fn query(arguments: Vec<String>) -> io::Result<String> {
     if let Some(known) = cache.get(&key) {
         return Ok(known.clone());
     }
-    let output = Command::new("dpkg-query").args(&key.1).capture()?;
+    let output = Command::new(program).args(&key.1).capture()?;
     // Status 1 means that a path belongs to no package.
     if !matches!(output.status.code(), Some(0 | 1)) {
         let cause = process::one_line(&process::text(&output.stderr));
