@@ -243,7 +243,7 @@ impl GroupMonitor {
                     self.checked.clone_from(&entries);
                 }
                 let copied_at = self.sync.as_ref().and_then(FileSync::installed_at);
-                self.awaits_repair = self.repairs.check(group, name, &entries, copied_at);
+                self.awaits_repair = self.repairs.check(group, name, &entries, copied_at, scope);
                 let other_versions = versions::differences(&manifest.versions, scope)?;
                 notices.extend(
                     confirm(other_versions.into_iter().collect())

@@ -6,10 +6,12 @@ use crate::sync::change_time;
 use hotspare_config::Group;
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::say_error;
+use hotspare_footprint::versions;
 use hotspare_ipc::gate_files;
 use hotspare_node::control;
 use hotspare_os::systemctl;
-use hotspare_protocol::footprint::Entries;
+use hotspare_protocol::footprint::{Entries, Versions};
+use hotspare_volume_steps::scope::LocalScope;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
@@ -18,6 +20,8 @@ pub struct RepairWatch {
     /// The files at the last check, and its time.
     files: BTreeSet<String>,
     checked_at: Option<SystemTime>,
+    /// The service's packages after the last package operation.
+    versions: Option<Versions>,
 }
 
 impl RepairWatch {
@@ -28,6 +32,7 @@ impl RepairWatch {
         primary: &str,
         entries: &Entries,
         copied_at: Option<SystemTime>,
+        scope: &LocalScope,
     ) -> bool {
         let stopped_at = change_time(gate_files::file(&group.name, "proof"));
         let events = [self.checked_at, stopped_at, copied_at];
@@ -37,7 +42,7 @@ impl RepairWatch {
 
         let has_removal = since == self.checked_at && !self.files.is_subset(&files);
         let has_edit = files.iter().any(|path| change_time(path) > since);
-        let has_upgrade = hotspare_footprint::versions::last_change() > since;
+        let has_upgrade = self.has_upgrade(group, scope);
         self.files = files;
         self.checked_at = Some(SystemTime::now());
 
@@ -51,6 +56,18 @@ impl RepairWatch {
             }
         }
         is_faulty
+    }
+
+    /// Returns whether the service's own packages have changed. Any other package repairs nothing.
+    fn has_upgrade(&mut self, group: &Group, scope: &LocalScope) -> bool {
+        if self.versions.is_some() && versions::last_change() < self.checked_at {
+            return false;
+        }
+        let Ok(current) = versions::of_group(group, scope) else {
+            return false;
+        };
+        let previous = self.versions.replace(current);
+        previous.is_some() && previous != self.versions
     }
 }
 
