@@ -8,6 +8,8 @@
 let
   inherit (lib) concatMap mapAttrsToList optional;
 
+  converges = cfg.defaults != null;
+
   node = name: arguments: properties: children: {
     inherit
       name
@@ -119,6 +121,7 @@ let
     node "volume" [ name ] { inherit (options) port; } (
       ifSet options.backing (backing null)
       ++ mapAttrsToList backing options.backings
+      ++ optional (options.create && converges) (leaf "create" [ ] { inherit (options) size; })
       ++ setting "frontend" options.frontend
       ++ optional (options.asynchronous.nodes != [ ]) (
         leaf "asynchronous" options.asynchronous.nodes {
@@ -168,6 +171,7 @@ let
       ++ setting "hostname" options.hostName
       ++ setting "footprint" options.footprint
       ++ repeated "sync-path" options.syncPaths
+      ++ lib.optionals converges (setting "import-from" options.importFrom)
       ++ setting "address-order" options.addressOrder
       ++ mapAttrsToList (volume name) options.volumes
       ++ ifSet options.replica replica
@@ -208,6 +212,7 @@ let
   previousVoters = change: leaf "previous-voters" change.previous { inherit (change) stage; };
 in
 [ (leaf "cluster" cfg.cluster { inherit (cfg) port; }) ]
+++ setting "defaults" cfg.defaults
 ++ mapAttrsToList clusterNode cfg.nodes
 ++ mapAttrsToList quorumDisk cfg.quorumDisks
 ++ optional (cfg.voters != null || cfg.failover != null || cfg.voterChange != null) votersLine

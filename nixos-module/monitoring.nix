@@ -91,9 +91,12 @@ in
     (mkIf cfg.enable {
       systemd.services.hotspare-footprint =
         let
-          isEnforced = lib.any (group: group.footprint == "enforce" || group.syncPaths != [ ]) (
-            lib.attrValues localGroups
-          );
+          isEnforced = lib.any (
+            group:
+            group.footprint == "enforce"
+            || group.footprint == null && cfg.defaults != null && group.modules ++ group.services != [ ]
+            || group.syncPaths != [ ]
+          ) (lib.attrValues localGroups);
           isWanted = cfg.footprint.enable || isEnforced;
         in
         {

@@ -53,6 +53,7 @@ let
 
   # A service's own overrides.conf hides the one for its prefix, so these services need their own PATH.
   daemons = [
+    "hotspare-converge"
     "hotspare-notify"
     "hotspare-notify@"
     "hotspare-replicate@"

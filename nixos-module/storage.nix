@@ -13,13 +13,15 @@ let
   cfg = config.services.hotspare;
   inherit (import ./topology.nix { inherit config lib; })
     concatLocalGroups
+    converges
     host
     localVolumes
     disksOf
     fileSystemsOn
     ;
 
-  created = lib.filter (volume: volume.create) localVolumes;
+  # In a cluster that converges, hotspare-converge.service creates them.
+  created = lib.filter (volume: volume.create && !converges) localVolumes;
   backingOf = volume: volume.backings.${host} or volume.backing;
   # Two nodes that disagree about importFrom wait for each other.
   sourceOf = group: if group.importFrom == null then lib.head group.candidates else group.importFrom;

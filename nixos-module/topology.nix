@@ -7,6 +7,7 @@ in
 rec {
   host = config.networking.hostName;
   usesOptions = cfg.configFile == null;
+  converges = cfg.defaults != null;
   voters =
     if cfg.voters == null then lib.attrNames cfg.nodes ++ lib.attrNames cfg.quorumDisks else cfg.voters;
   # The previous voters keep running until a change is done.

@@ -19,7 +19,7 @@ for component in $components; do
     *) echo "unknown component $component (choose from: core monitor fence volumes databases scripts cockpit)" >&2 && exit 64 ;;
     esac
     case $component in
-    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-backstop.service hotspare-leased.service hotspare-control.service hotspare-doctor.* hotspare-drill.* hotspare-footprint.service hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-disk@.service hotspare-quorum-warning.service hotspare-recover.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
+    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-backstop.service hotspare-leased.service hotspare-control.service hotspare-converge.service hotspare-doctor.* hotspare-drill.* hotspare-footprint.service hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-disk@.service hotspare-quorum-warning.service hotspare-recover.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
     monitor) units="hotspare-heartbeat.service hotspare-heartbeat-disk.service" ;;
     fence) units="hotspare-fence@.* hotspare-fence-test.* hotspare-pill.*" ;;
     volumes) units="hotspare-replicate@.service hotspare-verify@.* hotspare-volume-end@.service" ;;

@@ -72,10 +72,12 @@ in
 { config, ... }:
 let
   group = config;
-  stateMount = { name, config, ... }: {
+  volumeDefaults = { name, config, ... }: {
     mount = lib.mkIf (group.modules != [ ] && name == group.stateVolume && config.lvm == null) {
       path = lib.mkDefault "/srv/hotspare/${name}";
     };
+    backing = lib.mkIf (config.size != null) (lib.mkDefault "/var/lib/hotspare-replicate/${name}.img");
+    create = lib.mkIf (config.size != null) (lib.mkDefault true);
   };
 in
 {
@@ -102,7 +104,7 @@ in
             null;
         defaultText = lib.literalMD "the group's only volume";
       };
-    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. Without it, a switch that would hide existing data is refused. Remove it after the import.";
+    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. With {option}`services.hotspare.defaults`, it is needed only if several candidates have data or one is unreachable, and it can stay. Otherwise a switch that would hide data is refused without it, and it must be removed after the import.";
     services = example [ "postgresql.service" ] (
       listOf unitName ''
         Units that run only on the primary. They start in this order and stop in reverse order.
@@ -124,7 +126,7 @@ in
       attrsOf
         (types.submodule [
           storage.volume
-          stateMount
+          volumeDefaults
         ])
         "Block devices that are replicated to all candidates. A node is eligible only if all of its replicas are in sync.";
     removedData = optional types.str "Generation of the data that the group had before its last volume or its replica was removed. `hotspare status` shows it on a node that is not eligible without it.";

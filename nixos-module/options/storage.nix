@@ -71,13 +71,16 @@ in
   };
 
   volume.options = {
-    backing = optional types.str "Block device or file that holds the replica on each candidate. Its last few MiB hold the metadata.";
+    backing = optional types.str "Block device or file that holds the replica on each candidate. Its last few MiB hold the metadata. With {option}`size`, the default is {file}`/var/lib/hotspare-replicate/NAME.img`.";
     backings = example { beta = "/dev/disk/by-id/virtio-data"; } (
       attrsOf types.str "Per-node overrides of {option}`backing`."
     );
     create = flag ''
       Whether to create the replica automatically if the backing device is blank. In a new cluster, the first
       candidate also creates the file system of {option}`mount`. A device with any known signature, such as a file system or a partition table, is never overwritten.'';
+    size = example "20GiB" (
+      optional types.str "Size of a backing file that each candidate creates, and enlarges when this grows. It implies {option}`create`, and needs {option}`services.hotspare.defaults`. A volume never shrinks."
+    );
     port = defaultsToText "the next unused port of the cluster" types.port ''
       TCP port for replication. Volumes without this option are numbered from {option}`services.hotspare.port` + 3
       in alphabetical order, so set it on every volume that you add to a running cluster.'';

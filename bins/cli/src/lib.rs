@@ -178,6 +178,10 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::ReadDisk { path, bytes } => {
             hotspare_checks::start::print_head(&path, bytes as usize)
         }
+        Command::Converge { group: None } => hotspare_converge::serve(),
+        Command::Converge { group: Some(group) } => hotspare_converge::step::run(&group),
+        Command::Export { yes } => hotspare_converge::export::run(yes),
+        Command::State { arguments } => hotspare_state::run(&arguments),
         Command::Keep => keep::keep(),
         Command::Hostname(command) => hotspare_unit_jobs::hostname::run(command),
         Command::Explain {

@@ -383,6 +383,9 @@ pub fn check_properties(node: &KdlNode, known: &[&str], problems: &mut Vec<Probl
 pub fn example(node: &str) -> &'static str {
     match node {
         "cluster" => "cluster \"demo\"",
+        "defaults" => "defaults \"0.7\"",
+        "create" => "create size=\"20GiB\"",
+        "import-from" => "import-from \"alpha\"",
         "node" => "node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }",
         "quorum-disk" => "quorum-disk \"disk-3f9a1c2e\" device=\"/dev/disk/by-id/...\"",
         "link" => "link \"192.0.2.1\"",

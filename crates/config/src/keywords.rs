@@ -19,7 +19,9 @@ pub const ALL: &[&str] = &[
     "candidates",
     "cluster",
     "count",
+    "create",
     "dead",
+    "defaults",
     "device",
     "disk",
     "effect",
@@ -39,6 +41,7 @@ pub const ALL: &[&str] = &[
     "heartbeat",
     "hold-down",
     "hostname",
+    "import-from",
     "interface",
     "interval",
     "key",
@@ -95,7 +98,8 @@ pub const ALL: &[&str] = &[
 ];
 
 /// Keywords with a fixed number of arguments, and their properties. For these, a missing `=` is unambiguous.
-const PROPERTIES: [(&str, &[&str]); 9] = [
+const PROPERTIES: [(&str, &[&str]); 10] = [
+    ("create", &["size"]),
     ("address", &["interface", "node"]),
     ("route", &["via", "metric"]),
     ("backing", &["node", "metadata"]),

@@ -8,6 +8,7 @@
 
 mod addresses;
 mod characters;
+mod defaults;
 mod digest;
 mod disks;
 mod encoding;
@@ -24,6 +25,7 @@ mod locations;
 mod other_formats;
 mod own_units;
 mod pair;
+pub mod parts;
 mod placement;
 mod ports;
 mod probes;
@@ -42,6 +44,7 @@ mod syntax;
 mod volumes;
 mod voters;
 
+pub use defaults::DEFAULTS;
 pub use digest::digest;
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
@@ -101,6 +104,8 @@ pub struct Config {
     /// Set if an operator forced the cluster to continue without a quorum.
     pub forced: Option<QuorumOverride>,
     pub groups: Vec<Group>,
+    /// It has the `defaults` line, so running groups follow its changes.
+    pub converges: bool,
     pub heartbeat: HeartbeatTimes,
     /// A shared disk that serves as an additional heartbeat path.
     pub disk: Option<PathBuf>,
@@ -248,6 +253,12 @@ pub struct Group {
     pub apart: Option<Vec<String>>,
     /// Groups with a higher priority are placed first when capacity is short.
     pub priority: i32,
+    /// As [`Config::converges`].
+    pub converges: bool,
+    /// The node whose local data is copied to a new directory of a volume, if several have some or one is unreachable.
+    pub import_from: Option<String>,
+    /// What [`Group::without`] has removed.
+    pub held_back: parts::Parts,
 }
 
 /// A whole disk on a SAN: iSCSI, Fibre Channel, NVMe over fabrics.
@@ -278,6 +289,10 @@ pub struct Volume {
     pub abandon: Option<AbandonedGeneration>,
     /// Replicas that writes do not wait for.
     pub asynchronous: AsyncReplicas,
+    /// It has a `create` line, so the nodes create their replicas themselves.
+    pub is_declared: bool,
+    /// The size of the backing files that they create or enlarge, in bytes.
+    pub size: Option<u64>,
 }
 
 /// The backing storage of a replica.
@@ -489,7 +504,7 @@ impl Group {
     /// Whether the group has no units or addresses. Such a group is a lock that only `hotspare-lease hold` acquires.
     #[must_use]
     pub fn is_lock(&self) -> bool {
-        self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none()
+        self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none() && self.held_back.is_empty()
     }
 }
 

@@ -103,6 +103,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     );
     crate::disks::shared(&raw.groups, &mut groups, problems);
     crate::disks::check_mount_points(&raw.groups, problems);
+    let converges = crate::defaults::apply(&raw, &mut groups, problems);
     crate::placement::apply_rules(&raw.groups, &mut groups, problems);
     crate::quorum_disks::check_use(
         &raw,
@@ -128,6 +129,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         voter_change,
         forced,
         groups,
+        converges,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,
         disk: crate::disks::heartbeat_disk(&raw, problems),
         digest: crate::digest(text.as_bytes()),
@@ -600,6 +602,9 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         follows: None,
         apart: None,
         priority: 0,
+        converges: false,
+        import_from: None,
+        held_back: Default::default(),
         name,
     }
 }

@@ -22,6 +22,7 @@ pub struct RawConfig {
     /// The `cluster` line has no argument, which has been reported.
     pub has_bare_cluster_line: bool,
     pub cluster: Option<Spanned<String>>,
+    pub defaults: Option<Spanned<String>>,
     pub port: Option<Spanned<i128>>,
     pub nodes: Vec<RawNode>,
     pub quorum_disks: Vec<crate::quorum_disks::RawQuorumDisk>,
@@ -109,6 +110,8 @@ pub struct RawVolume {
     pub stack: stack::RawStack,
     pub abandon: Option<RawAbandon>,
     pub asynchronous: Option<RawAsynchronous>,
+    /// The `create` line with its size.
+    pub create: Option<Spanned<Option<Spanned<String>>>>,
 }
 
 /// An `asynchronous` line before validation.
@@ -147,6 +150,7 @@ pub struct RawProbe {
 
 const TOP_LEVEL: &[&str] = &[
     "cluster",
+    "defaults",
     "heartbeat",
     "node",
     "quorum-disk",
@@ -157,6 +161,7 @@ const TOP_LEVEL: &[&str] = &[
 ];
 const VOLUME: &[&str] = &[
     "backing",
+    "create",
     "frontend",
     "mount",
     "luks",
@@ -179,6 +184,7 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
             .get("cluster")
             .is_some_and(|line| line.get(0).is_none()),
         cluster: None,
+        defaults: None,
         port: None,
         nodes: Vec::new(),
         quorum_disks: Vec::new(),
@@ -196,6 +202,11 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
     for node in document.nodes() {
         match node.name().value() {
             "cluster" if keywords.first(node, problems) => cluster(node, &mut raw, problems),
+            "defaults" if keywords.first(node, problems) => {
+                check_properties(node, &[], problems);
+                reject_children(node, problems);
+                raw.defaults = arguments(node, 1..=1, "one release", problems).pop();
+            }
             "heartbeat" if keywords.first(node, problems) => {
                 raw.heartbeat = heartbeat(node, problems)
             }
@@ -216,7 +227,7 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
                 .quorum_disks
                 .extend(crate::quorum_disks::read(node, problems)),
             "group" => raw.groups.extend(group::read(node, problems)),
-            "cluster" | "heartbeat" | "voters" | "previous-voters" | "forced" => {}
+            "cluster" | "defaults" | "heartbeat" | "voters" | "previous-voters" | "forced" => {}
             other => report_unknown(node, other, TOP_LEVEL, "the configuration", problems),
         }
     }
@@ -476,13 +487,22 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
 
     let (mut backings, mut frontend, mut mounts, mut abandon) =
         (Vec::new(), None, Vec::new(), None);
-    let mut asynchronous = None;
+    let (mut asynchronous, mut create) = (None, None);
     let mut stack = stack::RawStack::default();
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         match child.name().value() {
-            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous"
+            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous" | "create"
                 if !keywords.first(child, problems) => {}
+            "create" => {
+                check_properties(child, &["size"], problems);
+                reject_children(child, problems);
+                arguments(child, 0..=0, "properties only", problems);
+                create = Some(Spanned {
+                    value: property(child, "size", problems),
+                    span: name_span(child),
+                });
+            }
             "luks" => stack.read_luks(child, problems),
             "lvm" => stack.read_lvm(child, problems),
             "bind" => stack.read_bind(child, problems),
@@ -530,6 +550,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
         stack,
         abandon,
         asynchronous,
+        create,
     })
 }
 

@@ -34,7 +34,7 @@ impl Config {
     /// Returns whether `group` is suspended, provided that its units allow it.
     #[must_use]
     pub fn suspends(&self, group: &Group) -> bool {
-        group.wants_suspension == Some(true) && self.suspension_obstacle(group).is_none()
+        group.wants_suspension.unwrap_or(self.converges) && self.suspension_obstacle(group).is_none()
     }
 }
 

@@ -78,6 +78,8 @@ pub fn volumes(
                 stack,
                 abandon,
                 asynchronous,
+                is_declared: false,
+                size: None,
             });
         }
         check_group_consistency(raw, group, problems);

@@ -162,6 +162,8 @@ causes! {
     Diverged = 75 => Warning,
     /// A unit would start work that the gate cannot stop.
     Escapes = 76 => Ineligible,
+    /// A newer version of the service has used the data.
+    OlderService = 77 => Ineligible,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,

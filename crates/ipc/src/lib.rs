@@ -6,6 +6,7 @@
 pub mod calls;
 mod client;
 pub mod data_change;
+pub mod deployment;
 pub mod gate_files;
 pub mod health;
 pub mod listener;
@@ -186,6 +187,18 @@ pub enum ControlRequest {
         faults: Vec<String>,
         send: Vec<Vec<u8>>,
     },
+    /// Replaces the reasons of hotspare-converge.service, and sends its report to the other candidates. The reply is
+    /// [`ControlReply::Deployment`].
+    Deployment {
+        group: String,
+        reasons: Vec<Reason>,
+        report: String,
+    },
+    /// Extends the current lease term to these resources. The reply is a refusal until a majority has granted them.
+    Cover {
+        group: String,
+        resources: Vec<u64>,
+    },
     /// Addresses that cannot be added on this node, with causes. Valid while the connection is open.
     Unclaimed {
         group: String,
@@ -329,6 +342,12 @@ pub enum ControlReply {
     /// The messages of other footprint monitors since the last request, each with its sender.
     Footprint {
         received: Vec<(String, Vec<u8>)>,
+    },
+    Deployment {
+        /// The current report of each other candidate that sends one.
+        reports: Vec<(String, String)>,
+        /// The parts of the group that the lease client treats as held back.
+        held_back: std::collections::BTreeSet<String>,
     },
     Done {
         text: String,

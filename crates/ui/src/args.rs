@@ -117,6 +117,16 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Return the data to this machine before hotspare is disabled.
+    ///
+    /// Run it on the primary. It pauses failover, stops the groups that have volumes, copies their data to the local
+    /// directories and releases their units here. The services start again once this node has a configuration without
+    /// hotspare. On other distributions than NixOS, use `hotspare volume remove` and `hotspare dissolve`.
+    Export {
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Install units and man pages after `cargo install`.
     ///
     /// Copies the programs to /usr with their units, users and man pages, as the packages do.
@@ -332,6 +342,18 @@ pub enum Command {
     /// Save the last known good configuration (hotspare-keep.service).
     #[command(hide = true)]
     Keep,
+    /// Apply configuration changes to the running groups (hotspare-converge.service).
+    #[command(hide = true)]
+    Converge {
+        /// Carry out one change of this group, as a member of it.
+        group: Option<String>,
+    },
+    /// Check and record the state directories of a NixOS generation.
+    #[command(hide = true)]
+    State {
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Print the beginning of a disk for the start check.
     #[command(hide = true)]
     ReadDisk { path: PathBuf, bytes: u32 },

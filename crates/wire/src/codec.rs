@@ -43,6 +43,8 @@ pub enum FrameBody {
     Candidate(Box<CandidateReport>),
     Connections(ConnectionRange),
     Footprint(Vec<u8>),
+    /// How far a candidate has applied its configuration. It has the same limit, and is relayed in the same way.
+    Deployment(Vec<u8>),
     /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
     Voters(u64),
     /// A voter's latest disk test. It precedes the replies in every datagram.
@@ -65,6 +67,7 @@ pub(crate) mod kind {
     pub const MEMBER: u8 = 42;
     pub const RESERVED: u8 = 43;
     pub const FOOTPRINT: u8 = 59;
+    pub const DEPLOYMENT: u8 = 60;
     /// Any other message. Its first byte is its type.
     pub const TAGGED: u8 = 255;
 }
@@ -222,6 +225,7 @@ pub(crate) fn write_body(w: &mut Writer, appendix: &mut Writer, body: &FrameBody
         FrameBody::Resources(Member(id)) => (kind::MEMBER, w.u64(id.0)),
         FrameBody::Resources(Reserved(id)) => (kind::RESERVED, w.u64(id.0)),
         FrameBody::Footprint(bytes) => (kind::FOOTPRINT, w.0.extend(bytes)),
+        FrameBody::Deployment(bytes) => (kind::DEPLOYMENT, w.0.extend(bytes)),
     };
     kind
 }
@@ -262,6 +266,7 @@ pub(crate) fn read_body(kind: u8, r: &mut Reader, appendix: &[u8]) -> Result<Fra
         kind::MEMBER => FrameBody::Resources(ResourceMessage::Member(ResourceId(r.u64()?))),
         kind::RESERVED => FrameBody::Resources(ResourceMessage::Reserved(ResourceId(r.u64()?))),
         kind::FOOTPRINT => FrameBody::Footprint(r.0.to_vec()),
+        kind::DEPLOYMENT => FrameBody::Deployment(r.0.to_vec()),
         _ => return unknown(kind),
     })
 }

@@ -35,7 +35,8 @@ fn layout(kind: u8) -> Layout {
         | kind::CONNECTIONS
         | kind::CANDIDATE
         | kind::REACHABILITY
-        | kind::FOOTPRINT => Layout::Sections,
+        | kind::FOOTPRINT
+        | kind::DEPLOYMENT => Layout::Sections,
         _ => Layout::Tagged,
     }
 }

@@ -43,6 +43,7 @@ pub struct RawGroup {
     /// An empty list means all other groups.
     pub apart: Option<Vec<Spanned<String>>>,
     pub priority: Option<Spanned<i128>>,
+    pub import_from: Option<Spanned<String>>,
 }
 
 impl RawGroup {
@@ -201,6 +202,9 @@ const SETTINGS: &[Setting] = &[
     }),
     many("sync-path", |group, line| {
         group.sync_paths.extend(line.words(1..=1, "one path"))
+    }),
+    once("import-from", |group, line| {
+        group.import_from = line.word("the name of one candidate")
     }),
     once("footprint", |group, line| {
         group.footprint = line.word("\"warn\" or \"enforce\"")

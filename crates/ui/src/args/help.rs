@@ -35,6 +35,7 @@ const ALL_COMMANDS: Sections = &[
             "voters",
             "rotate-key",
             "dissolve",
+            "export",
         ],
     ),
     (

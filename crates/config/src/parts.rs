@@ -1,0 +1,94 @@
+//! Names the parts of a group that an edit can add. A node holds an addition back until it is safe.
+
+use crate::{Address, BindMount, Group, Probe, Volume, digest};
+use std::collections::BTreeSet;
+
+/// The names of parts, which nodes store. A unit has its own name, and every other name contains a space.
+pub type Parts = BTreeSet<String>;
+
+const PUBLIC_STATE: &str = "/var/lib/";
+const PRIVATE_STATE: &str = "/var/lib/private/";
+
+/// Returns the path that a state directory gets when `DynamicUser=` is turned on or off. `path` may be below the root
+/// of a volume.
+#[must_use]
+pub fn other_state_directory(path: &str) -> Option<String> {
+    if let Some((root, name)) = path.rsplit_once(PRIVATE_STATE) {
+        return Some(format!("{root}{PUBLIC_STATE}{name}"));
+    }
+    let (root, name) = path.rsplit_once(PUBLIC_STATE)?;
+    Some(format!("{root}{PRIVATE_STATE}{name}"))
+}
+
+impl Volume {
+    #[must_use]
+    pub fn part(&self) -> String {
+        format!("volume {}", self.name)
+    }
+}
+
+impl BindMount {
+    /// Returns its name, which does not depend on `DynamicUser=`.
+    #[must_use]
+    pub fn part(&self) -> String {
+        let path = &self.mount.mount_point;
+        format!("bind {}", path.replacen(PRIVATE_STATE, PUBLIC_STATE, 1))
+    }
+}
+
+impl Address {
+    fn part(&self) -> String {
+        format!("address {}", self.net.ip())
+    }
+}
+
+impl Probe {
+    fn part(&self) -> String {
+        format!("probe {:x}", digest(format!("{:?}", self.kind).as_bytes()))
+    }
+}
+
+/// Returns whether `part` can be held back. A target cannot, because it may have members that already run.
+#[must_use]
+pub fn can_wait(part: &str) -> bool {
+    !part.ends_with(".target")
+}
+
+impl Group {
+    pub fn binds(&self) -> impl Iterator<Item = &BindMount> {
+        self.volumes.iter().flat_map(|it| &it.stack.binds)
+    }
+
+    /// Returns its volumes and bind mounts.
+    #[must_use]
+    pub fn storage_parts(&self) -> Parts {
+        let volumes = self.volumes.iter().map(Volume::part);
+        volumes.chain(self.binds().map(BindMount::part)).collect()
+    }
+
+    /// Returns its storage, listed units, addresses and probes.
+    #[must_use]
+    pub fn parts(&self) -> Parts {
+        let mut parts = self.storage_parts();
+        parts.extend(self.units.iter().filter(|it| can_wait(it)).cloned());
+        parts.extend(self.addresses.iter().map(Address::part));
+        parts.extend(self.probes.iter().map(Probe::part));
+        parts
+    }
+
+    /// Returns the group as it runs while the parts in `held_back` wait, which may include implicit members.
+    #[must_use]
+    pub fn without(&self, held_back: &Parts) -> Group {
+        let mut group = self.clone();
+        group.volumes.retain(|it| !held_back.contains(&it.part()));
+        for volume in &mut group.volumes {
+            let binds = &mut volume.stack.binds;
+            binds.retain(|it| !held_back.contains(&it.part()));
+        }
+        group.units.retain(|it| !held_back.contains(it));
+        group.addresses.retain(|it| !held_back.contains(&it.part()));
+        group.probes.retain(|it| !held_back.contains(&it.part()));
+        group.held_back.extend(held_back.iter().cloned());
+        group
+    }
+}

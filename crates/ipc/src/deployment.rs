@@ -1,0 +1,82 @@
+//! The files that say which parts of a group are in effect on this node.
+
+use crate::gate_files::{GENERATED, file};
+use hotspare_config::Group;
+use hotspare_config::parts::Parts;
+use hotspare_os::{files, paths, prelude::*};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+/// What a group's units were generated with. Both sets include implicit members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployed {
+    pub in_effect: Parts,
+    pub held_back: Parts,
+}
+
+impl Deployed {
+    /// Returns the file in the generator's output. Only a group that converges has one.
+    #[must_use]
+    pub fn generated_path(generated: &Path, group: &str) -> PathBuf {
+        generated.join(format!("hotspare-sources/{group}.parts"))
+    }
+
+    /// Returns that of the loaded units. It is missing during a daemon-reload.
+    #[must_use]
+    pub fn generated(group: &str) -> Option<Deployed> {
+        files::read_json(Self::generated_path(Path::new(GENERATED), group)).ok()
+    }
+
+    /// Returns that of the lease term, which is saved beside the gate's copy of the configuration.
+    #[must_use]
+    pub fn saved(group: &str) -> Option<Deployed> {
+        files::read_json(file(group, "parts")).ok()
+    }
+}
+
+/// Returns a group of the gate's copy of the configuration as it runs.
+#[must_use]
+pub fn as_saved(group: &Group) -> Group {
+    group.without(&Deployed::saved(&group.name).unwrap_or_default().held_back)
+}
+
+/// Returns the group as it runs in the current lease term, if this node is its primary.
+#[must_use]
+pub fn running(group: &str) -> Option<Group> {
+    let config = hotspare_config::load(&file(group, "kdl")).ok()?;
+    config.group(group).map(as_saved)
+}
+
+/// Returns a group of the active configuration without the additions that are not in effect yet.
+#[must_use]
+pub fn in_effect(group: &Group) -> Group {
+    if !group.converges {
+        return group.clone();
+    }
+    let Some(running) = running(&group.name) else {
+        return group.without(&Deployed::generated(&group.name).unwrap_or_default().held_back);
+    };
+    let mut group = group.without(&(&group.parts() - &running.parts()));
+    // Probe units are numbered, so those after a changed one are not the configured ones yet.
+    let pairs = group.probes.iter().zip(&running.probes);
+    let same = pairs.take_while(|(new, old)| new == old).count();
+    group.probes.truncate(same);
+    group
+}
+
+fn established_path(group: &str) -> PathBuf {
+    Path::new(paths::GATE_STATE).join(format!("{group}.established"))
+}
+
+/// Returns the parts that this node may start even while the group's new storage is not ready.
+#[must_use]
+pub fn established(group: &str) -> Parts {
+    files::read_json(established_path(group)).unwrap_or_default()
+}
+
+/// Stores `parts` durably.
+pub fn establish(group: &str, parts: &Parts) -> Result {
+    let path = established_path(group);
+    let text = serde_json::json!(parts).to_string();
+    hotspare_os::atomic_file::store(&path, Some(&text), 0o644).writing(&path)
+}
