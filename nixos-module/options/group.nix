@@ -104,7 +104,7 @@ in
             null;
         defaultText = lib.literalMD "the group's only volume";
       };
-    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. With {option}`services.hotspare.defaults`, it is needed only if several candidates have data or one is unreachable, and it can stay. Otherwise a switch that would hide data is refused without it, and it must be removed after the import.";
+    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. With {option}`services.hotspare.defaults`, it is needed only if several candidates have data or one is unreachable. Otherwise a switch that would hide data is refused without it. Remove it after the import.";
     services = example [ "postgresql.service" ] (
       listOf unitName ''
         Units that run only on the primary. They start in this order and stop in reverse order.

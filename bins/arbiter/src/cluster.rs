@@ -5,6 +5,7 @@ mod departure;
 mod frames;
 mod probation;
 mod relay;
+mod removed;
 
 use crate::digests::ConfigDifferences;
 use crate::disk_test::DiskTest;
@@ -48,6 +49,8 @@ pub struct ClusterVoter {
     to_clients: Routes,
     to_peers: Routes,
     groups: BTreeMap<GroupId, GroupVoter>,
+    /// Those that have left the configuration, but may still run.
+    removed: BTreeSet<GroupId>,
     resources: ResourceGuard,
     /// Nodes whose mismatching voter list has already been logged.
     mismatched: BTreeSet<NodeId>,
@@ -70,7 +73,7 @@ pub type Outgoing = (Vec<u8>, Vec<SocketAddr>);
 impl ClusterVoter {
     /// Opens all registers of `config`.
     pub fn open(
-        config: Config,
+        mut config: Config,
         node: Option<&str>,
         state: &Path,
         run: &Path,
@@ -96,6 +99,11 @@ impl ClusterVoter {
         for directory in [&directory, &memory] {
             std::fs::create_dir_all(directory).cannot(Exit::CantCreate, "create", directory)?;
         }
+        let configured = config.groups.len();
+        config
+            .groups
+            .extend(removed::still_running(&config, &me, &directory, &memory));
+        let removed = config.groups[configured..].iter().map(|it| it.id).collect();
         let groups = GroupVoter::open_all(&config, &me, &directory, &memory, boot)?;
         let to_clients = Routes::new(&config, &me, Port::Lease);
         let to_peers = Routes::new(&config, &me, Port::Arbiter);
@@ -124,6 +132,7 @@ impl ClusterVoter {
             to_clients,
             to_peers,
             groups,
+            removed,
             mismatched: BTreeSet::new(),
             monitors,
             differences: ConfigDifferences::default(),
@@ -364,7 +373,11 @@ impl ClusterVoter {
     /// Returns the voter's status.
     #[must_use]
     pub fn status(&self, now: Timestamp) -> ClusterStatus {
-        let groups = self.groups.values().map(|group_voter| VoterGroup {
+        let configured = self
+            .groups
+            .values()
+            .filter(|it| !self.removed.contains(&it.group.id));
+        let groups = configured.map(|group_voter| VoterGroup {
             name: group_voter.group.name.clone(),
             state: self.voting_state(group_voter, now),
             reports: group_voter.reports.status(&self.config, now),

@@ -10,6 +10,17 @@ use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::clock;
 use hotspare_os::prelude::*;
 
+/// Returns the text and the entries of the file with the addresses of the current lease term. They replace those of
+/// the command line, because they can change while the gate is open.
+pub fn read_list(group: &str) -> Option<(String, Vec<InterfaceAddress>)> {
+    let text = std::fs::read_to_string(hotspare_ipc::gate_files::file(group, "addresses")).ok()?;
+    let listed = text
+        .lines()
+        .map(|line| line.parse().ok())
+        .collect::<Option<_>>()?;
+    Some((text, listed))
+}
+
 /// The group's service addresses, prepared for quick removal.
 pub struct Addresses {
     netlink: Netlink,
@@ -34,6 +45,16 @@ impl Addresses {
             placed: placed.to_vec(),
             deletes,
         })
+    }
+
+    /// Changes to the `listed` addresses, after removing those that leave.
+    pub fn replace(&mut self, listed: &[InterfaceAddress]) -> Result {
+        let stays = |old: &InterfaceAddress| listed.iter().any(|new| new.net.ip() == old.net.ip());
+        let leaving = Vec::from_iter(self.placed.iter().filter(|it| !stays(it)).cloned());
+        let left = Addresses::new(&leaving)?.sweep()?;
+        ensure!(left.is_empty(), OsErr, "cannot remove {}", left.join(", "));
+        *self = Addresses::new(listed)?;
+        Ok(())
     }
 
     /// Adds and announces the addresses ahead of `vip-claim`, which renews them and reports any error. The gate must be

@@ -28,6 +28,9 @@ pub struct Args {
     /// For `premount`: the mount point to write-protect.
     #[arg(long, value_name = "DIR")]
     pub protect: Option<PathBuf>,
+    /// For `premount`: the directory on the volume that is mounted there.
+    #[arg(long, value_name = "DIR")]
+    pub source: Option<String>,
     /// For `premount`: the device to check.
     #[arg(long, value_name = "DEVICE", requires = "fs_type")]
     pub device: Option<PathBuf>,

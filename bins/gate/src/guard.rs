@@ -21,8 +21,10 @@ use hotspare_ipc::page::PageReader;
 use hotspare_os::paths::LEASED;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
-use nix::sys::signalfd::SignalFd;
+use nix::sys::signalfd::{SignalFd, siginfo};
+use std::io::Write;
 use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 /// How long killed processes may take to exit if the lease had already expired when the gate woke up.
@@ -104,15 +106,15 @@ pub enum StopReason {
 /// The signal of a stop job (`KillSignal=` in the gate's unit). It differs from the SIGTERM of `systemctl kill`.
 const STOP_JOB: Signal = Signal::SIGINT;
 
+/// Makes the gate read its addresses again.
+pub const RELOAD: Signal = Signal::SIGUSR1;
+
 impl StopReason {
     /// Reads and classifies the next pending signal, if any.
     #[must_use]
     pub fn next(signals: &SignalFd) -> Option<StopReason> {
-        signals
-            .read_signal()
-            .ok()
-            .flatten()
-            .map(|signal| StopReason::from_signal(signal.ssi_pid, signal.ssi_signo))
+        let signal = signals.read_signal().ok()??;
+        Some(StopReason::from_signal(signal.ssi_pid, signal.ssi_signo))
     }
 
     fn from_signal(pid: u32, signal: u32) -> StopReason {
@@ -138,6 +140,14 @@ impl GateFile {
         Ok(GateFile(std::ffi::CString::new(
             path.as_os_str().as_encoded_bytes(),
         )?))
+    }
+
+    /// Lists other addresses. It never opens a gate that the backstop has closed.
+    fn rewrite(&self, text: &str) -> std::io::Result<()> {
+        let path = std::ffi::OsStr::from_bytes(self.0.as_bytes());
+        let mut file = std::fs::File::options().write(true).open(path)?;
+        file.write_all(text.as_bytes())?;
+        file.set_len(text.len() as u64)
     }
 
     fn close(&self) {
@@ -258,9 +268,25 @@ impl Guard {
                 .wake
                 .lease_client
                 .maintain(LEASED.as_ref(), clock::now().boot);
-            if let Some(end) = self.sleep(until.min(next_poll)) {
-                return end;
+            match self.sleep(until.min(next_poll)) {
+                None => {}
+                Some(signal) if signal.ssi_signo != RELOAD as u32 => {
+                    return StopReason::from_signal(signal.ssi_pid, signal.ssi_signo);
+                }
+                Some(_) if matches!(step, Step::Wait(_)) => self.reload_addresses(group),
+                Some(_) => {} // the sender repeats it
             }
+        }
+    }
+
+    /// Guards the addresses in their file from now on, and confirms that in the gate file. This allocates, so the
+    /// backstop may have to act in the meantime.
+    fn reload_addresses(&mut self, group: &str) {
+        let Some((text, listed)) = crate::addresses::read_list(group) else {
+            return;
+        };
+        if self.addresses.replace(&listed).is_ok() {
+            let _ = self.gate_file.rewrite(&text);
         }
     }
 
@@ -358,7 +384,7 @@ impl Guard {
 
     /// Sleeps until `until` on the boot clock, or until a signal arrives. It uses a timerfd because the timeout of poll(2)
     /// does not advance during a suspend.
-    fn sleep(&mut self, until: u64) -> Option<StopReason> {
+    fn sleep(&mut self, until: u64) -> Option<siginfo> {
         let soon = clock::now().boot + 1_000_000;
         // If the timer cannot be set, poll every millisecond so that no deadline is missed.
         let timeout = self
@@ -383,7 +409,7 @@ impl Guard {
         }
 
         self.wake.lease_client.receive();
-        StopReason::next(&self.wake.signals)
+        self.wake.signals.read_signal().ok()?
     }
 }
 

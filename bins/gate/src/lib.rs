@@ -143,6 +143,7 @@ fn guard(args: &Args) -> Result<Exit> {
     let last_proof = files::read_json::<StopProof>(gate_files::file(group, "proof"));
     let _ = fs::remove_file(gate_files::file(group, "proof"));
     let _ = fs::remove_dir(gate_files::suspendable_marker(group));
+    let _ = fs::remove_file(gate_files::file(group, "addresses"));
 
     let signals = signals()?;
     let timer = Timer::new().context(Exit::OsErr, "cannot create a CLOCK_BOOTTIME timer")?;
@@ -226,6 +227,11 @@ fn guard(args: &Args) -> Result<Exit> {
         addresses.claim(&term);
     }
     notify::ready(&format!("guarding epoch {epoch}"));
+    // This also shows that the gate can be given other addresses.
+    let _ = fs::copy(
+        gate_files::open_file(group),
+        gate_files::file(group, "addresses"),
+    );
 
     let wake = WakeSources {
         signals,
@@ -257,7 +263,7 @@ fn lock_memory() {
 }
 
 fn signals() -> Result<SignalFd> {
-    let set = Signal::SIGTERM | Signal::SIGINT;
+    let set = Signal::SIGTERM | Signal::SIGINT | guard::RELOAD;
     set.thread_block()
         .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
         .context(Exit::OsErr, "cannot handle signals")

@@ -1,5 +1,6 @@
 //! Prepares a mount by protecting the mount point and checking the file system, and verifies it afterwards.
 
+mod state_directory;
 mod tmpfiles;
 
 use crate::args::Args;
@@ -19,6 +20,9 @@ const DEVICE_TIMEOUT: Duration = Duration::from_secs(90);
 const UNCORRECTED: i32 = 4;
 
 pub fn run(args: &Args) -> Result<Exit> {
+    if let Some(source) = &args.source {
+        state_directory::prepare(source, args.protect.as_deref())?;
+    }
     if let Some(path) = &args.protect {
         mount_point::protect(path);
     }

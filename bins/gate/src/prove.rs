@@ -13,6 +13,7 @@ use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
 use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, active_config, clock, message_id, notify};
+use hotspare_ipc::deployment::Deployed;
 use hotspare_ipc::gate_files::{self, file, open_file};
 use hotspare_ipc::page::PageReader;
 use hotspare_ipc::{Client, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
@@ -92,6 +93,13 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
     let source = gate_files::unit_source(Path::new(gate_files::GENERATED), &args.group);
     let text = hotspare_config::read(&source)
         .or_else(|_| active_config::text(&args.config, digest().as_deref()))?;
+    match Deployed::generated(&args.group) {
+        Some(deployed) => fs::write(
+            file(&args.group, "parts"),
+            serde_json::json!(deployed).to_string(),
+        )?,
+        None => files::remove(file(&args.group, "parts"))?,
+    }
     let mut sources = active_config::last_good_paths(&args.config)
         .into_iter()
         .chain([args.config.clone()]);
@@ -111,6 +119,7 @@ fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let was = hotspare_config::read(&held).ok();
     let _ = fs::remove_file(held);
+    let _ = fs::remove_file(file(&args.group, "parts"));
     if was.is_some_and(|was| has_applied_change(&args.config, &was))
         && let Err(error) = fs::create_dir_all(STALE)
             .and_then(|()| fs::write(Path::new(STALE).join(&args.group), ""))
@@ -172,12 +181,14 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit> {
         Slice::new(slice).with_external_cgroups(gate_files::external_cgroups(group)),
         args,
     );
-    let mut addresses = Addresses::new(&args.address)?;
+    let listed = crate::addresses::read_list(group).map(|(_, listed)| listed);
+    let mut addresses = Addresses::new(listed.as_ref().unwrap_or(&args.address))?;
     let page = PageReader::open(&hotspare_ipc::page::path(group))
         .ok()
         .and_then(|page| page.read());
     let killed = force_stop(group, &mut slice, &mut addresses, page)?;
     let _ = fs::remove_file(gate_files::external_cgroups(group));
+    let _ = fs::remove_file(file(group, "addresses"));
     request_reload_if_stale(args);
 
     // Without a claim, either an earlier run completed the proof or no gate ever started. A lease that the page shows as

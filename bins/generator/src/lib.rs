@@ -5,6 +5,7 @@
 //! There is no main loop. It reads the configuration, writes the units and exits.
 
 mod args;
+mod parts;
 mod source;
 
 use args::Args;
@@ -25,7 +26,7 @@ use std::rc::Rc;
 
 /// A group with the configuration that its units come from.
 struct Assignment<'a> {
-    group: &'a Group,
+    group: Group,
     config: &'a Config,
     source: ConfigSource<'a>,
 }
@@ -55,10 +56,10 @@ fn generate(args: &Args) -> Result<Exit> {
         file: &args.config,
         fallback: false,
     };
-    let held: Vec<_> = held
+    let mut held: Vec<_> = held
         .iter()
         .map(|(group, config)| Assignment {
-            group,
+            group: group.clone(),
             config,
             source,
         })
@@ -68,30 +69,31 @@ fn generate(args: &Args) -> Result<Exit> {
         .map_or(Vec::new(), |active| configured_groups(args, active, me));
     others.retain(|other| held.iter().all(|held| held.group.name != other.group.name));
 
-    let groups: Vec<_> = held.iter().chain(&others).map(|it| it.group).collect();
-    let members = membership::gated(&groups);
     let unit_files = UnitFiles::system();
-    let mut files = Files::new();
+    let node = active.as_ref().map(|active| &active.config).zip(me);
+    let wanted = node.map(|(config, _)| config);
+    let mut files = parts::hold_back(wanted, &mut held, &mut others, &unit_files);
 
+    let groups: Vec<_> = held.iter().chain(&others).map(|it| &it.group).collect();
+    let members = membership::gated(&groups);
     if me.is_none() {
-        for Assignment { group, .. } in others.drain(..) {
+        for Assignment { group, .. } in &others {
             files.extend(render_blocked(group, &members[&group.name]));
         }
     }
+    let others = if me.is_some() { &others[..] } else { &[] };
 
-    let node = active.as_ref().map(|active| &active.config).zip(me);
     let foreign = node.map_or(Vec::new(), |(config, me)| {
         former::foreign_groups(config, me)
     });
     let covered = membership::covered(&unit_files, &groups, &foreign);
-    for (Assignment { group, config, .. }, covered) in held.iter().chain(&others).zip(&covered) {
-        if config.suspends(group) {
-            files.extend(suspension::render(
-                group,
-                &members[&group.name],
-                &unit_files,
-            ));
-        }
+    for (Assignment { group, config, .. }, covered) in held.iter().chain(others).zip(&covered) {
+        files.extend(suspension::render(
+            group,
+            config.suspends(group),
+            &members[&group.name],
+            &unit_files,
+        ));
         files.extend(render_support(
             group,
             covered,
@@ -101,7 +103,7 @@ fn generate(args: &Args) -> Result<Exit> {
     }
 
     // The held groups come last, so that a unit that moves to another group stays behind the gate that started it.
-    for other in &others {
+    for other in others {
         files.extend(other.render(me, &members));
     }
     for held in &held {
@@ -126,6 +128,9 @@ fn generate(args: &Args) -> Result<Exit> {
             .text_of(config)
             .expect("the loader has read every configuration");
         write_source(&args.normal, &group.name, text, config.digest)?;
+        if group.converges || wanted.is_some_and(|it| it.converges) {
+            parts::write(&args.normal, group, &members[&group.name])?;
+        }
     }
     Ok(Exit::Done)
 }
@@ -160,7 +165,7 @@ fn configured_groups<'a>(
         .into_iter()
         .filter(|group| !group.is_lock())
         .map(|group| Assignment {
-            group,
+            group: group.clone(),
             config,
             source,
         })

@@ -71,12 +71,13 @@ struct Outgoing {
 impl Daemon {
     /// Opens every group of this node. The receiver is for the D-Bus task.
     pub fn open(config: Config, me: Node, key: &Key) -> Result<(Self, Receiver<BusRequest>)> {
+        let running = group::RunningGroup::find_all(&config);
+        let config = group::deployment::as_deployed(config, &running);
         let endpoint = |service| identity::endpoint(&config, key, service, config.shortest_step());
         let voters = endpoint(Service::Vote);
         let peers = endpoint(Service::Lease);
 
         let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot id")?;
-        let running = group::RunningGroup::find_all(&config);
         let mut groups = BTreeMap::new();
         for group in config.groups_of(&me.name) {
             groups.insert(

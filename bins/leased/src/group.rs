@@ -6,6 +6,7 @@
 mod addresses;
 mod admission;
 mod data_change;
+pub mod deployment;
 mod eligibility;
 mod fitness;
 pub mod footprint;
@@ -110,6 +111,7 @@ pub struct GroupDriver {
     pub connections: PeerConnections,
     pub timers: TimerRuns,
     pub footprint: footprint::FootprintRelay,
+    pub deployment: deployment::DeploymentRelay,
 }
 
 impl GroupDriver {
@@ -176,6 +178,7 @@ impl GroupDriver {
             peers: Default::default(),
             timers: Default::default(),
             footprint: Default::default(),
+            deployment: Default::default(),
             replicas: VolumeClients::new(group),
             replica_unit: replica_unit::ReplicaUnit::new(config, group),
             eligibility: Default::default(),

@@ -24,22 +24,22 @@ pub fn check(config: &Config, groups: &[&Group], report: &mut Report) {
 
         match (group.wants_suspension, obstacle) {
             (Some(false), _) => {}
-            (Some(true), None) => report.passed(
-                "unit",
-                format!("{name} has settings and units that allow a suspension"),
-            ),
             (Some(true), Some(text)) => report.warn(
                 "unit",
                 format!("{text}: remove `on-quorum-loss` from the group"),
             ),
             (None, Some(text)) => report.passed("unit", text),
-            (None, None) => {
+            (None, None) if !config.converges => {
                 let advice = "add `on-quorum-loss \"suspend\"` to the group";
                 report.warn(
                     "unit",
                     format!("a short network outage restarts {name}: {advice}"),
                 );
             }
+            (_, None) => report.passed(
+                "unit",
+                format!("{name} has settings and units that allow a suspension"),
+            ),
         }
     }
 }

@@ -7,7 +7,7 @@ use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_node::active::{last_applied, running_config, voter_status_of};
 use hotspare_node::{active, control, edit};
-use hotspare_os::prelude::*;
+use hotspare_os::{prelude::*, unit_block};
 use std::path::Path;
 
 /// Returns whether `file` belongs to a NixOS generation, which is checked before the switch to it.
@@ -44,6 +44,10 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
         hotspare_checks::ensure_gateable(after, last_applied().as_ref())?;
     }
 
+    if after.converges && !before.converges && hotspare_os::is_root() {
+        establish_released_parts(before, &facts.me)?;
+    }
+
     let names = before.groups.iter().map(|group| group.name.as_str());
     let primary_for: Vec<&str> = names.filter(|name| facts.is_primary(name)).collect();
     let mut moves = placement_changes(before, after, &facts.me, &primary_for);
@@ -51,6 +55,15 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
         moves.push("the configuration moves no group to another node".into());
     }
     Ok([deferred_changes(before, after, &primary_for), moves].concat())
+}
+
+/// Records what has run here so far, so that the first configuration with `defaults` holds back only its additions.
+fn establish_released_parts(before: &Config, me: &str) -> Result {
+    before.groups_of(me).try_for_each(|group| {
+        let mut parts = group.parts();
+        parts.extend(unit_block::units(unit_block::DIRECTORY));
+        hotspare_ipc::deployment::establish(&group.name, &parts)
+    })
 }
 
 /// Prints what applying `file` would do.
@@ -201,6 +214,9 @@ fn deferred_changes(before: &Config, after: &Config, primary_for: &[&str]) -> Ve
     changed
         .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))
         .map(|name| {
+            if after.converges {
+                return format!("{name}: the running group follows the change by itself");
+            }
             format!(
                 "{name}: the change takes effect at the next switchover (hotspare \
                  switchover {name})"

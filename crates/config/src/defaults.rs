@@ -115,9 +115,21 @@ mod tests {
             ("", file.clone(), "needs `defaults`"),
             ("", "import-from alpha".into(), "needs `defaults`"),
             ("defaults \"0.8\"", String::new(), "unknown defaults"),
-            ("defaults \"0.7\"", "import-from witness".into(), "not a candidate"),
-            ("defaults \"0.7\"", file.replace("1GiB", "1MiB"), "invalid value"),
-            ("defaults \"0.7\"", file.replace("/var/lib", "/dev"), "backing file"),
+            (
+                "defaults \"0.7\"",
+                "import-from witness".into(),
+                "not a candidate",
+            ),
+            (
+                "defaults \"0.7\"",
+                file.replace("1GiB", "1MiB"),
+                "invalid value",
+            ),
+            (
+                "defaults \"0.7\"",
+                file.replace("/var/lib", "/dev"),
+                "backing file",
+            ),
         ] {
             let text = parse(head, &group).unwrap_err();
             assert!(text.contains(error), "{text}");

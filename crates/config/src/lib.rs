@@ -504,7 +504,10 @@ impl Group {
     /// Whether the group has no units or addresses. Such a group is a lock that only `hotspare-lease hold` acquires.
     #[must_use]
     pub fn is_lock(&self) -> bool {
-        self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none() && self.held_back.is_empty()
+        self.units.is_empty()
+            && self.addresses.is_empty()
+            && self.replica.is_none()
+            && self.held_back.is_empty()
     }
 }
 

@@ -34,7 +34,8 @@ impl Config {
     /// Returns whether `group` is suspended, provided that its units allow it.
     #[must_use]
     pub fn suspends(&self, group: &Group) -> bool {
-        group.wants_suspension.unwrap_or(self.converges) && self.suspension_obstacle(group).is_none()
+        group.wants_suspension.unwrap_or(self.converges)
+            && self.suspension_obstacle(group).is_none()
     }
 }
 

@@ -54,7 +54,11 @@ pub fn in_effect(group: &Group) -> Group {
         return group.clone();
     }
     let Some(running) = running(&group.name) else {
-        return group.without(&Deployed::generated(&group.name).unwrap_or_default().held_back);
+        return group.without(
+            &Deployed::generated(&group.name)
+                .unwrap_or_default()
+                .held_back,
+        );
     };
     let mut group = group.without(&(&group.parts() - &running.parts()));
     // Probe units are numbered, so those after a changed one are not the configured ones yet.

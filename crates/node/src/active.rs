@@ -183,8 +183,17 @@ pub fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config:
     running != wanted
 }
 
-/// Describes the groups that keep their old units because this node is their primary.
+/// Describes the groups that keep their old units because this node is their primary. In a cluster that converges, the
+/// primary reports what it waits for instead, as long as the group is configured.
 pub fn deferred_changes(config: &Config) -> Vec<String> {
+    if config.converges {
+        let names = hotspare_os::files::names(GATES);
+        let running = names.filter_map(|name| Some(name.strip_suffix(".kdl")?.to_owned()));
+        let removed = running.filter(|name| config.group(name).is_none());
+        return removed
+            .map(|name| format!("{name}: this node keeps the lease of the removed group until the other candidates have the change"))
+            .collect();
+    }
     let changed = config.groups.iter().filter(|group| {
         let active = Path::new(GATES).join(format!("{}.kdl", group.name));
         let active = hotspare_config::load(&active).ok();

@@ -3,6 +3,7 @@
 use hotspare_config::{Config, Group, Node, PATH};
 use hotspare_daemon::say_error;
 use hotspare_daemon::{active_config, identity};
+use hotspare_ipc::deployment::Deployed;
 use hotspare_ipc::gate_files;
 use hotspare_os::prelude::*;
 use std::path::Path;
@@ -34,7 +35,11 @@ pub fn as_generated<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Group> {
         config.as_ref()?.group(name).cloned()
     };
     groups
-        .map(|group| saved(&group.name).unwrap_or_else(|| group.clone()))
+        .map(|group| {
+            let deployed = Deployed::generated(&group.name).unwrap_or_default();
+            let saved = saved(&group.name);
+            saved.as_ref().unwrap_or(group).without(&deployed.held_back)
+        })
         .collect()
 }
 

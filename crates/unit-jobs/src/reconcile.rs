@@ -44,6 +44,9 @@ pub fn run(remove: bool) -> Result<Exit> {
         .iter()
         .for_each(|group| clear_stale_repair(&group.name, &me.name));
     let result = reconcile(&config, me, &groups);
+    if config.converges && !groups.is_empty() {
+        let _ = systemctl::run("start --no-block", "hotspare-converge.service");
+    }
     hotspare_checks::start::check_pending(&config, me);
     result
 }

@@ -7,10 +7,11 @@ mod cleanup;
 mod escaping_tests;
 pub mod former;
 pub mod group;
+pub mod held_back;
 pub mod hostname;
 pub mod membership;
 pub mod mounts;
-mod names;
+pub mod names;
 pub mod node;
 mod probes;
 mod replica;
@@ -25,4 +26,5 @@ pub mod text;
 mod timers;
 pub mod unit_files;
 
+pub use addresses::CLAIMERS_MAX;
 pub use builder::{Files, UnitFile};

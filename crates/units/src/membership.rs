@@ -175,7 +175,16 @@ pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
             );
         }
     }
+    drop_held_back(groups, &mut all);
     all
+}
+
+fn drop_held_back(groups: &[&Group], all: &mut MembersByGroup) {
+    for group in groups {
+        if let Some(members) = all.get_mut(&group.name) {
+            members.retain(|unit, _| !group.held_back.contains(unit));
+        }
+    }
 }
 
 /// Returns the implicit members that the `listed` units would bring into a group, before there is a configuration.
@@ -215,6 +224,7 @@ pub fn gated(groups: &[&Group]) -> MembersByGroup {
         }
     }
     drop_moved(&graph, groups, &mut all, unit_block::read);
+    drop_held_back(groups, &mut all);
     all
 }
 

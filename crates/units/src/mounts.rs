@@ -23,6 +23,8 @@ pub(crate) struct MountSource<'a> {
     pub ready: &'a str,
     /// It is on a replicated volume rather than a shared disk.
     pub replicated: bool,
+    /// It is a directory that must not be created empty if it is missing.
+    pub must_exist: bool,
 }
 
 /// Returns all mounts of a group.
@@ -108,6 +110,7 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     .in_slice(group)
     .run_gate(group, "premount")
     .option("--protect", is_outer.then_some(&mount.mount_point))
+    .option("--source", source.must_exist.then_some(source.path))
     .option("--device", is_device.then_some(source.path))
     .option("--fs-type", is_device.then_some(&mount.kind))
     .stop_timeout(10);

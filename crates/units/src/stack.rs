@@ -46,6 +46,7 @@ pub(crate) fn render(group: &UnitNames, volume: &Volume) -> Files {
                 unit,
                 ready: &ready,
                 replicated: true,
+                must_exist: false,
             },
             mount,
         ));
@@ -58,6 +59,7 @@ pub(crate) fn render(group: &UnitNames, volume: &Volume) -> Files {
             unit: &bind.parent.unit(),
             ready,
             replicated: true,
+            must_exist: crate::held_back::is_managed(group, volume),
         };
         files.extend(mounts::render(group, &source, &bind.mount));
     }

@@ -24,6 +24,7 @@ pub fn render(group: &UnitNames, files: &mut Files) {
                 unit: &group.disk_unit(n),
                 ready: &UnitFile::default().assert_reserved(group, n),
                 replicated: false,
+                must_exist: false,
             };
             files.extend(mounts::render(group, &source, mount));
         }

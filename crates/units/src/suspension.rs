@@ -26,9 +26,12 @@ pub fn obstacle<'a>(
     })
 }
 
-/// Renders the drop-ins of a group whose settings allow a suspension.
-pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files {
-    if obstacle(unit_files, group.units.iter().chain(members.keys())).is_some() {
+/// Renders the drop-ins of a group, whose settings may allow a suspension. A gate cannot be restarted, so that of a group
+/// that converges is prepared in any case.
+pub fn render(group: &Group, is_allowed: bool, members: &Members, unit_files: &UnitFiles) -> Files {
+    let suspends =
+        is_allowed && obstacle(unit_files, group.units.iter().chain(members.keys())).is_none();
+    if !suspends && !group.converges {
         return Files::new();
     }
 
@@ -54,7 +57,7 @@ pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files
         .chain((0..group.probes.len()).map(|n| group.probe_unit(n)))
         .chain([group.gate()])
         .map(|unit| (path(unit), watchdog.clone()))
-        .chain([(path(group.up()), marker)])
+        .chain(suspends.then(|| (path(group.up()), marker)))
         .chain([(format!("{}.d/50-freezer.conf", group.gate()), lock)])
         .collect()
 }

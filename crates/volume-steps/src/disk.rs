@@ -124,7 +124,7 @@ pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64> {
 }
 
 /// Creates or enlarges a backing file. Its space is reserved, so that a full file system cannot fail writes.
-fn allocate(path: &str, size: u64) -> Result {
+pub fn allocate(path: &str, size: u64) -> Result {
     let attempt = || {
         Path::new(path)
             .parent()

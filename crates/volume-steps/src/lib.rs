@@ -18,6 +18,8 @@ pub mod service;
 mod tree;
 mod writers;
 
+pub use disk::{allocate, ensure_free_space, ensure_persistent};
+
 use context::LocalVolume;
 use hotspare_daemon::say;
 use hotspare_node::{active, control};

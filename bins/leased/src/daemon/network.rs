@@ -147,6 +147,9 @@ impl Daemon {
                 FrameBody::Footprint(message) => {
                     run.footprint.receive(self.config.node_name(from), message)
                 }
+                FrameBody::Deployment(report) => {
+                    run.deployment.receive(self.config.node_name(from), report)
+                }
                 FrameBody::Connections(range) => run.connections.update(range),
                 _ => {}
             }

@@ -2,7 +2,7 @@
 
 use super::{Daemon, Outgoing};
 use crate::control::{Call, Client, invalid, refused};
-use crate::group::{GroupDriver, footprint};
+use crate::group::{GroupDriver, deployment, footprint};
 use crate::messages::list;
 use hotspare_config::{FenceProofKind, Node};
 use hotspare_core::lease::{Input, ReplicaState};
@@ -92,6 +92,25 @@ impl Daemon {
                     run.footprint.exchange(notices, faults)
                 }
                 None => invalid(format!("this node is not a candidate of group {group}")),
+            }),
+            Request::Deployment {
+                group,
+                reasons,
+                report,
+            } => {
+                let id = GroupId::from_name(&group);
+                if self.groups.contains_key(&id) {
+                    out.candidates.extend(deployment::frame(id, report));
+                }
+                self.ask(&group, client, out, |run, _| {
+                    client.send(run.deployment.exchange(&run.config, reasons));
+                    Ok([Input::Tick])
+                });
+            }
+            Request::Cover { group, resources } => self.ask(&group, client, out, |run, _| {
+                run.cover(resources).map_err(refused)?;
+                client.done("granted");
+                Ok(None)
             }),
 
             // Requests of a guard.

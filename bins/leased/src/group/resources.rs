@@ -41,10 +41,11 @@ impl RunningGroup {
                         .map(|saved| (saved.moved_resources(active), saved))
                 });
             let (moved, saved) = saved.as_ref().ok()?;
+            let group = hotspare_ipc::deployment::as_saved(saved.group(&name)?);
             Some(Self {
-                units: crate::observers::required_units(saved.group(&name)?),
+                units: crate::observers::required_units(&group),
                 started: start_time(&name)?,
-                resources: saved.group(&name)?.resources(),
+                resources: group.resources(),
                 moved: moved
                     .iter()
                     .filter(|it| it.from == name || it.to == name)
@@ -112,6 +113,10 @@ pub struct Coverage {
     in_use: Option<ResourceSet>,
     /// Requests that were sent earlier did not cover all of them.
     since: Timestamp,
+    /// The resources before an extension that has not been granted yet.
+    before_extension: Option<ResourceSet>,
+    /// When a voter last refused an extension.
+    refused_at: Option<Timestamp>,
     /// Other groups on this node whose loaded units include resources of this group.
     predecessors: Vec<RunningGroup>,
     /// The latest request that can grant the lease. A voter drops it if it must query the set first.
@@ -140,6 +145,8 @@ impl Coverage {
             in_use: in_use.filter(|in_use| *in_use != configured),
             configured,
             since: Timestamp::default(),
+            before_extension: None,
+            refused_at: None,
             last_request: None,
             announced: BTreeMap::new(),
             reserved: BTreeMap::new(),
@@ -151,6 +158,7 @@ impl Coverage {
     }
 
     fn set_in_use(&mut self, resources: ResourceSet) {
+        self.before_extension = None;
         if !resources.is_subset(self.current()) {
             self.since = clock::now();
         }
@@ -160,6 +168,30 @@ impl Coverage {
     /// Covers the resources of a gate that has just attached.
     pub fn add_gate(&mut self, group: &str) {
         self.set_in_use(&self.configured | &gate_resources(group));
+    }
+
+    /// Adds `resources` to the requests, and returns whether `term` covers them (G4). A voter that has reserved one
+    /// refuses the whole renewal, so the next ones leave them out again.
+    fn extend(&mut self, resources: &ResourceSet, term: &LeaseTerm, now: Timestamp) -> bool {
+        if !resources.is_subset(self.current()) {
+            if self
+                .refused_at
+                .is_some_and(|at| now.longest_since(at) < term.lease * 2)
+            {
+                return false;
+            }
+            let before = self
+                .before_extension
+                .take()
+                .unwrap_or_else(|| self.current().clone());
+            self.set_in_use(self.current() | resources);
+            self.before_extension = Some(before);
+        }
+        let is_granted = self.is_granted(term);
+        if is_granted {
+            self.before_extension = None;
+        }
+        is_granted
     }
 
     /// Returns whether the voters knew all covered resources when they granted `term`.
@@ -229,6 +261,10 @@ impl Coverage {
             }
             ResourceMessage::Reserved(resource) => {
                 self.announced.insert(voter, resource);
+                if let Some(before) = self.before_extension.take_if(|it| !it.contains(&resource)) {
+                    self.set_in_use(before);
+                    self.refused_at = Some(clock::now());
+                }
             }
             _ => {}
         }
@@ -245,6 +281,20 @@ impl Coverage {
 }
 
 impl GroupDriver {
+    /// Extends the lease term to these resources. Fails until that has been granted.
+    pub fn cover(&mut self, resources: Vec<u64>) -> Result<(), &'static str> {
+        let term = self.lease_term.filter(|_| self.is_stable_primary());
+        let term = term.ok_or("this node is not the primary")?;
+        let resources = resources.into_iter().map(ResourceId).collect();
+        if self.coverage.extend(&resources, &term, clock::now()) {
+            Ok(())
+        } else if self.coverage.refused_at.is_some() {
+            Err("another group still uses one of its new units or addresses")
+        } else {
+            Err("the voters have not granted its new units and addresses yet")
+        }
+    }
+
     /// Ends a resumed term that would otherwise block another group or lack a resource that it was given.
     pub(super) fn restart_if_regrouped(&mut self, running: &[RunningGroup]) {
         let own = running.iter().find(|it| it.name == self.config.name);

@@ -42,6 +42,7 @@ fn disruption(change: &Change, group: &Group) -> Option<String> {
         {
             stop_first("rename")
         }
+        None if after.converges => None,
         None => stop_first("remove"),
         Some(new) if new.is_lock() && !group.is_lock() => {
             stop_first("remove the last unit or address of")

@@ -1,0 +1,68 @@
+//! Follows the parts of each group that are in effect, and relays the reports of hotspare-converge.service.
+
+use super::RunningGroup;
+use hotspare_config::{Config, Group};
+use hotspare_core::GroupId;
+use hotspare_core::eligibility::Reason;
+use hotspare_ipc::{ControlReply, deployment};
+use hotspare_wire::footprint::MESSAGE_MAX;
+use hotspare_wire::{Frame, FrameBody};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// A node repeats its report every second.
+const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+
+/// Returns `config` without the additions that wait, and with the removed groups that still run here.
+pub fn as_deployed(mut config: Config, running: &[RunningGroup]) -> Config {
+    if config.converges {
+        let removed = running.iter().filter(|it| config.group(&it.name).is_none());
+        let removed = Vec::from_iter(removed.filter_map(|it| deployment::running(&it.name)));
+        config.groups = config
+            .groups
+            .iter()
+            .map(deployment::in_effect)
+            .chain(removed)
+            .collect();
+    }
+    config
+}
+
+#[derive(Default)]
+pub struct DeploymentRelay {
+    reports: BTreeMap<String, (Instant, String)>,
+    reasons: Vec<Reason>,
+}
+
+impl DeploymentRelay {
+    pub fn receive(&mut self, from: &str, report: Vec<u8>) {
+        if let Ok(report) = String::from_utf8(report) {
+            self.reports.insert(from.into(), (Instant::now(), report));
+        }
+    }
+
+    /// Records the reasons of this node, and returns the reports of the others.
+    pub fn exchange(&mut self, group: &Group, reasons: Vec<Reason>) -> ControlReply {
+        self.reasons = reasons;
+        self.reports
+            .retain(|_, (at, _)| at.elapsed() < REPORT_LIFETIME);
+        let reports = self.reports.iter();
+        ControlReply::Deployment {
+            reports: reports
+                .map(|(node, (_, text))| (node.clone(), text.clone()))
+                .collect(),
+            held_back: group.held_back.clone(),
+        }
+    }
+
+    pub fn reasons(&self) -> &[Reason] {
+        &self.reasons
+    }
+}
+
+pub fn frame(group: GroupId, report: String) -> Option<Frame> {
+    (1..=MESSAGE_MAX).contains(&report.len()).then(|| Frame {
+        group,
+        body: FrameBody::Deployment(report.into_bytes()),
+    })
+}

@@ -1,0 +1,118 @@
+//! Changes what the lease and the gate of a running group cover.
+
+use hotspare_config::Group;
+use hotspare_core::resources::{ResourceId, ResourceSet};
+use hotspare_ipc::ControlRequest;
+use hotspare_ipc::gate_files::{GENERATED, file, open_file, suspendable_marker};
+use hotspare_node::control;
+use hotspare_os::prelude::*;
+use hotspare_os::{files, systemctl, wait};
+use hotspare_units::names::UnitNames;
+use std::path::Path;
+use std::time::Duration;
+
+/// How long the gate may take to confirm its addresses.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
+const CAP_SYS_ADMIN: u32 = 21;
+
+fn resources(group: &str) -> ResourceSet {
+    let text = files::read_or_empty(file(group, "resources"));
+    let ids = text
+        .split(',')
+        .filter_map(|id| u64::from_str_radix(id, 16).ok());
+    ids.map(ResourceId).collect()
+}
+
+fn save_resources(group: &str, resources: &ResourceSet) -> Result {
+    let ids = Vec::from_iter(resources.iter().map(|id| format!("{:x}", id.0)));
+    files::write(file(group, "resources"), ids.join(","), 0o644)
+}
+
+/// Makes the lease and the gate cover `after` as well as `before`. Only then may an addition start (G4).
+pub fn widen(before: &Group, after: &Group) -> Result {
+    let name = &after.name;
+    let all = &resources(name) | &after.resources();
+    let request = ControlRequest::Cover {
+        group: name.clone(),
+        resources: all.iter().map(|id| id.0).collect(),
+    };
+    let timeout = RELOAD_TIMEOUT + after.timetable.lease;
+    let cover = || {
+        let ask = || control::call(&request).and_then(control::into_result);
+        wait::poll(timeout, 100, ask, Result::is_ok)
+    };
+    // A lease client that restarts in between reads the file, and one that has restarted before is asked again.
+    cover()?;
+    save_resources(name, &all)?;
+    cover()?;
+
+    let added = after
+        .addresses
+        .iter()
+        .filter(|it| !before.addresses.contains(it));
+    let mut both = before.clone();
+    both.addresses.extend(added.cloned());
+    set_addresses(&both)
+}
+
+/// Releases what only `before` had, once that has stopped.
+pub fn narrow(before: &Group, after: &Group) -> Result {
+    set_addresses(after)?;
+    let removed = &before.resources() - &after.resources();
+    save_resources(&after.name, &(&resources(&after.name) - &removed))
+}
+
+/// Returns whether the gate can be given other addresses. That of release 0.6.0 cannot.
+pub fn can_reload(group: &str) -> bool {
+    file(group, "addresses").exists()
+}
+
+fn set_addresses(group: &Group) -> Result {
+    let addresses = group.addresses.iter();
+    let lines = Vec::from_iter(addresses.map(|it| format!("{}@{}", it.net, it.interface)));
+    let text = lines.join("\n");
+    let is_confirmed = || files::read_or_empty(open_file(&group.name)) == text;
+    if is_confirmed() || !can_reload(&group.name) {
+        return Ok(());
+    }
+
+    files::write(file(&group.name, "addresses"), &text, 0o644)?;
+    let reload = || {
+        let _ = systemctl::run(
+            "kill --signal=USR1 --kill-whom=main",
+            &UnitNames(group).gate(),
+        );
+        wait::until(Duration::from_secs(1), 10, is_confirmed)
+    };
+    ensure!(
+        wait::until(RELOAD_TIMEOUT, 0, reload),
+        TempFail,
+        "the gate has not accepted the group's addresses"
+    );
+    Ok(())
+}
+
+/// Allows or forbids a suspension, as the loaded units would at their start. Returns false if the gate was started
+/// without the means for it.
+pub fn update_suspension(group: &Group) -> bool {
+    let names = UnitNames(group);
+    let marker = suspendable_marker(&group.name);
+    if !Path::new(&format!("{GENERATED}/{}.d/50-suspend.conf", names.up())).exists() {
+        let _ = std::fs::remove_dir(marker);
+        return true;
+    }
+
+    let pid: u32 = hotspare_bus::Unit::read(&names.gate())
+        .unwrap_or_default()
+        .value("MainPID");
+    let status = files::read_or_empty(format!("/proc/{pid}/status"));
+    let bounds = status
+        .lines()
+        .find_map(|line| line.strip_prefix("CapBnd:\t"));
+    let bounds = bounds.and_then(|hex| u64::from_str_radix(hex, 16).ok());
+    let is_able = bounds.is_some_and(|bits| bits & 1 << CAP_SYS_ADMIN != 0);
+    if is_able && hotspare_bus::unit::is_active(&names.up()) {
+        let _ = std::fs::create_dir(marker);
+    }
+    is_able
+}

@@ -1,0 +1,327 @@
+//! Observes one group on this node, exchanges reports with the other candidates, and carries out what is due.
+
+mod primary;
+mod standby;
+
+use crate::decision::{Peer, Situation};
+use crate::report::{Report, config_digest, hash};
+use crate::step::Plan;
+use crate::volumes::{self, Replica};
+use crate::{Active, directories, is_switching, reload_lease_client};
+use hotspare_config::Group;
+use hotspare_config::parts::Parts;
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::say_error;
+use hotspare_ipc::deployment::{self, Deployed};
+use hotspare_ipc::gate_files::file;
+use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
+use hotspare_node::control;
+use hotspare_os::prelude::*;
+use hotspare_os::process;
+use hotspare_state::{Manifest, Spec};
+use hotspare_units::membership;
+use std::collections::BTreeMap;
+use std::process::Child;
+use std::time::{Duration, Instant};
+
+/// A candidate that has been silent for this long is not merely restarting its daemons.
+const GONE_AFTER: Duration = Duration::from_secs(10);
+/// The wait after a failure, unless something changes.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+/// The interval of the checks while nothing is pending and nothing changes.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What a round depends on, apart from the other nodes.
+#[derive(PartialEq)]
+struct Inputs {
+    text: String,
+    spec: Option<Spec>,
+    generated: Option<Deployed>,
+    role: Role,
+    epoch: u64,
+}
+
+/// What one round works with.
+struct Round<'a> {
+    active: &'a Active,
+    group: &'a Group,
+    status: &'a GroupStatus,
+    generated: &'a Deployed,
+    spec: Option<&'a Spec>,
+}
+
+enum Outcome {
+    /// Everything is in effect, except for what a notice says.
+    Settled(Option<String>),
+    Pending(Option<String>),
+}
+
+#[derive(Default)]
+pub struct Monitor {
+    report: Report,
+    reports: BTreeMap<String, Report>,
+    /// When each other candidate's lease client last reported on the group.
+    heard: BTreeMap<String, Instant>,
+    /// The versions that have used the data, as the last primary or the last start here has shown them.
+    manifest: Option<Manifest>,
+    seen_manifest: Option<Manifest>,
+    notice: Option<String>,
+    step: Option<Child>,
+    /// No round is due before this time, unless the inputs change.
+    rest: Option<(Inputs, Instant)>,
+    /// What the lease client treats as held back.
+    lease_client: Option<Parts>,
+}
+
+impl Monitor {
+    pub fn poll(&mut self, active: Option<&Active>, status: &GroupStatus) {
+        if status.role == Role::Lock || status.role == Role::Holder {
+            return;
+        }
+        for candidate in &status.candidates {
+            let heard = self
+                .heard
+                .entry(candidate.name.clone())
+                .or_insert_with(Instant::now);
+            if candidate.reasons.is_some() {
+                *heard = Instant::now();
+            }
+        }
+
+        let spec = Spec::installed(&status.name);
+        if let Some(active) = active {
+            let inputs = Inputs {
+                text: active.text.clone(),
+                spec: spec.clone(),
+                generated: Deployed::generated(&status.name),
+                role: status.role,
+                epoch: status.epoch,
+            };
+            let rests =
+                |(old, until): &(Inputs, Instant)| *old == inputs && Instant::now() < *until;
+            if !self.rest.as_ref().is_some_and(rests) {
+                let interval = self.run_round(active, status, &inputs);
+                self.rest = Some((inputs, Instant::now() + interval));
+            }
+        }
+        self.exchange(status, spec.as_ref());
+    }
+
+    /// Returns the time until the next round.
+    fn run_round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Duration {
+        let (notice, interval) = match self.round(active, status, inputs) {
+            Ok(Outcome::Settled(notice)) => (notice, IDLE_INTERVAL),
+            Ok(Outcome::Pending(notice)) => (notice, Duration::ZERO),
+            Err(failure) => {
+                let text = format!(
+                    "cannot apply the configuration: {}",
+                    process::one_line(&failure.to_string())
+                );
+                if self.notice.as_ref() != Some(&text) {
+                    say_error!("{}: {text}", status.name);
+                }
+                (Some(text), RETRY_INTERVAL)
+            }
+        };
+        self.notice = notice;
+        interval
+    }
+
+    fn round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Result<Outcome> {
+        let name = &status.name;
+        let unchanged = Outcome::Pending(self.notice.clone());
+        if let Some(step) = &mut self.step {
+            if matches!(step.try_wait(), Ok(None)) {
+                return Ok(unchanged);
+            }
+            self.step = None;
+            return Plan::result(name).map(|()| unchanged);
+        }
+        // An earlier instance of this service may have started a step.
+        if is_switching()
+            || file(name, "plan").exists()
+                && hotspare_node::units::is_running(&crate::step::unit(name))
+        {
+            return Ok(unchanged);
+        }
+
+        let is_held = file(name, "kdl").exists();
+        let Some(group) = active
+            .config
+            .groups_of(&active.me)
+            .find(|it| it.name == *name)
+        else {
+            if is_held {
+                return self.retire(active, status);
+            }
+            self.report = Report::default();
+            return reload_lease_client().map(|()| Outcome::Settled(None));
+        };
+        let Some(generated) = &inputs.generated else {
+            return Ok(unchanged);
+        };
+        let round = Round {
+            active,
+            group,
+            status,
+            generated,
+            spec: inputs.spec.as_ref(),
+        };
+        let outcome = if is_held {
+            self.on_primary(&round)?
+        } else {
+            self.on_standby(&round)?
+        };
+
+        if self.step.is_some()
+            || self.lease_client.take() == Some(deployment::in_effect(group).held_back)
+        {
+            return Ok(outcome);
+        }
+        self.exchange(status, round.spec);
+        if self
+            .lease_client
+            .take()
+            .is_some_and(|it| it != deployment::in_effect(group).held_back)
+        {
+            reload_lease_client()?;
+        }
+        Ok(outcome)
+    }
+
+    fn peers(&self, me: &str, status: &GroupStatus) -> Vec<Peer> {
+        let others = status.candidates.iter().filter(|it| it.name != me);
+        let peer = |name: &String| Peer {
+            name: name.clone(),
+            report: self.reports.get(name).cloned(),
+            is_gone: self.heard[name].elapsed() >= GONE_AFTER,
+        };
+        others.map(|it| peer(&it.name)).collect()
+    }
+
+    /// Describes the parts that are not in effect, apart from the units in `known`, and updates this node's report.
+    fn observe(&mut self, round: &Round, known: &Parts) -> Situation {
+        let Round {
+            active,
+            group,
+            generated,
+            ..
+        } = round;
+        let me = &active.me;
+        let mut additions = &group.parts() - &generated.in_effect;
+        if !generated.held_back.is_empty() {
+            let members = membership::gated(&[group]).into_values().flatten();
+            additions.extend(
+                members
+                    .map(|(unit, _)| unit)
+                    .filter(|it| generated.held_back.contains(it)),
+            );
+        }
+        additions.retain(|part| part.contains(' ') || !known.contains(part));
+
+        let mut situation = Situation {
+            me: me.clone(),
+            peers: self.peers(me, round.status),
+            import_from: group.import_from.clone(),
+            ..Situation::default()
+        };
+        self.report.config = config_digest(&active.config, group);
+        self.report.data.clear();
+        for volume in &group.volumes {
+            let part = volume.part();
+            let mut replica = Replica::Used;
+            if additions.contains(&part) {
+                replica = volumes::replica(volume, me);
+                situation
+                    .existing
+                    .extend((replica == Replica::Used).then(|| part.clone()));
+                situation.volumes.insert(part.clone());
+            }
+            self.report
+                .data
+                .extend((replica >= Replica::First).then(|| hash(&part)));
+        }
+        for bind in group.binds().filter(|it| additions.contains(&it.part())) {
+            let part = bind.part();
+            if directories::local_data(bind, round.spec).is_some() {
+                self.report.data.insert(hash(&part));
+            }
+            if directories::exists(bind) {
+                situation.existing.insert(part.clone());
+            }
+            if !directories::users(group, bind, &generated.in_effect, &additions).is_empty() {
+                situation.in_use.insert(part.clone());
+            }
+            situation.directories.insert(part);
+        }
+
+        situation.additions = additions;
+        situation.own = self.report.clone();
+        situation
+    }
+
+    /// Enlarges the backing files that are in effect, and replaces a replica that has been lost with its disk.
+    fn maintain_replicas(&mut self, round: &Round) -> Result {
+        let Active { text, me, .. } = round.active;
+        let volumes = round.group.volumes.iter();
+        let declared =
+            volumes.filter(|it| it.is_declared && round.generated.in_effect.contains(&it.part()));
+        self.report.has_grown = false;
+        let mut has_grown = true;
+        for volume in declared {
+            let is_served = round.status.holder.as_ref().is_some_and(|it| it != me);
+            if is_served && volumes::replica(volume, me) == Replica::Missing {
+                volumes::create(volume, me, false)?;
+                hotspare_os::systemctl::run("restart", &volumes::engine(volume))?;
+            }
+            volumes::extend(text, volume, me)?;
+            has_grown &= volumes::has_grown(volume);
+        }
+        self.report.has_grown = has_grown;
+        Ok(())
+    }
+
+    /// Sends this node's report and reasons, and receives the reports of the others.
+    fn exchange(&mut self, status: &GroupStatus, spec: Option<&Spec>) {
+        let name = &status.name;
+        let seen = Manifest::seen(name);
+        if seen.is_some() && seen != self.seen_manifest {
+            self.manifest.clone_from(&seen);
+        }
+        self.seen_manifest.clone_from(&seen);
+
+        let mut report = self.report.clone();
+        let mut behind = None;
+        if status.role == Role::Primary {
+            // Storage without a manifest has only this report.
+            self.manifest = seen.or_else(|| spec.map(Spec::manifest));
+            report.manifest.clone_from(&self.manifest);
+        } else {
+            let reported = self.reports.values().find_map(|it| it.manifest.clone());
+            self.manifest = reported.or(self.manifest.take());
+            behind = spec
+                .zip(self.manifest.as_ref())
+                .and_then(|(spec, it)| spec.behind(it));
+        }
+        if !matches!(status.role, Role::Primary | Role::Starting) {
+            report.primary = None;
+        }
+
+        let behind = behind.map(|text| Reason::new(Cause::OlderService, text));
+        let notice = self
+            .notice
+            .as_ref()
+            .map(|text| Reason::new(Cause::Notice, text));
+        let request = ControlRequest::Deployment {
+            group: name.clone(),
+            reasons: behind.into_iter().chain(notice).collect(),
+            report: report.encode(),
+        };
+        if let Ok(ControlReply::Deployment { reports, held_back }) = control::call(&request) {
+            let parse =
+                |(node, text): (String, String)| Some((node, serde_json::from_str(&text).ok()?));
+            self.reports = reports.into_iter().filter_map(parse).collect();
+            self.lease_client = Some(held_back);
+        }
+    }
+}

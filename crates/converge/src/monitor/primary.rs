@@ -1,0 +1,221 @@
+//! The round of a primary: it decides what takes effect, and starts the step.
+
+use super::{Monitor, Outcome, Round};
+use crate::decision::{Situation, Wait};
+use crate::report::Progress;
+use crate::step::Plan;
+use crate::{Active, directories, gate, transition, volumes};
+use hotspare_config::Group;
+use hotspare_config::parts::{Parts, can_wait};
+use hotspare_ipc::deployment::{self, Deployed, establish, established};
+use hotspare_ipc::gate_files::{file, open_file};
+use hotspare_ipc::{ControlRequest, GroupStatus, Role};
+use hotspare_node::{active, control};
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl;
+use hotspare_units::names::UnitNames;
+
+const APPLYING: &str = "applying the configuration to the running group";
+
+/// Returns whether the group runs, and nothing is about to stop it.
+fn is_steady(status: &GroupStatus, running: &Group) -> bool {
+    matches!(status.role, Role::Primary | Role::Starting)
+        && status.quorum
+        && status.stopping.is_none()
+        && open_file(&status.name).exists()
+        && running
+            .mounts()
+            .all(|it| directories::is_mounted(&it.mount_point))
+}
+
+impl Monitor {
+    pub(super) fn on_primary(&mut self, round: &Round) -> Result<Outcome> {
+        let Round {
+            group,
+            status,
+            generated,
+            ..
+        } = round;
+        let name = &group.name;
+        let Some(running) = deployment::running(name).filter(|it| is_steady(status, it)) else {
+            return Ok(Outcome::Pending(None));
+        };
+
+        let saved = Deployed::saved(name).unwrap_or_default();
+        let situation = self.observe(round, &(&established(name) | &saved.in_effect));
+        let decision = situation.on_primary();
+        self.report.is_ready = true;
+        self.report.primary = Some(Progress {
+            has_volumes: situation.volumes.is_empty(),
+            has_directories: situation.directories.is_empty(),
+            is_source: matches!(decision, Ok(_) | Err(Wait::Standbys(_))),
+        });
+
+        let obstacle = check_volumes(round, &situation).err();
+        let admitted = decision.as_ref().ok().filter(|_| obstacle.is_none());
+        let held_back = &situation.additions - admitted.unwrap_or(&Parts::new());
+        let after = group.without(&held_back);
+        let is_due = active::needs_restart(&running, &after) || generated.held_back != held_back;
+        if status.paused && (is_due || decision.is_err()) {
+            return Ok(Outcome::Pending(Some(
+                "the change waits for `hotspare resume`".into(),
+            )));
+        }
+        if is_due {
+            return self.begin_step(round, &running, &after);
+        }
+
+        if established(name) != generated.in_effect {
+            establish(name, &generated.in_effect)?;
+        }
+        obstacle.map_or(Ok(()), Err)?;
+        match decision {
+            Ok(_) => self.settle(round, &running),
+            Err(wait) => wait_for(round, &wait),
+        }
+    }
+
+    fn begin_step(&mut self, round: &Round, running: &Group, after: &Group) -> Result<Outcome> {
+        let keeps_addresses = running.addresses == after.addresses || gate::can_reload(&after.name);
+        let deferred = transition::needs_new_term(running, after)
+            .or((!keeps_addresses).then_some("addresses"));
+        if let Some(what) = deferred {
+            let text = format!(
+                "its {what} change at the next switchover (hotspare switchover {})",
+                after.name
+            );
+            return Ok(Outcome::Settled(Some(text)));
+        }
+
+        let plan = Plan {
+            me: round.active.me.clone(),
+            epoch: round.status.epoch,
+            text: round.active.text.clone(),
+            held_back: after.held_back.clone(),
+        };
+        self.step = Some(plan.start(after)?);
+        Ok(Outcome::Pending(Some(APPLYING.into())))
+    }
+
+    /// Does what remains once every part is in effect.
+    fn settle(&mut self, round: &Round, running: &Group) -> Result<Outcome> {
+        let Round {
+            active,
+            group,
+            status,
+            ..
+        } = round;
+        self.maintain_replicas(round)?;
+        if status.role != Role::Primary || !self.report.has_grown {
+            return Ok(Outcome::Pending(None));
+        }
+        // A switch that restarts no service has not recorded their versions.
+        if round.spec.is_some() && running.mounts().next().is_some() {
+            systemctl::run(
+                "start --no-block --job-mode=fail",
+                &UnitNames(running).mount_check(),
+            )?;
+        }
+
+        for volume in group.volumes.iter().filter(|it| volumes::must_resize(it)) {
+            let has_grown = |name: &str| {
+                let report = self.reports.get(name);
+                report.is_some_and(|it| it.config == self.report.config && it.has_grown)
+            };
+            let mut peers = group.candidates.iter().filter(|it| **it != active.me);
+            if let Some(peer) = peers.find(|it| !has_grown(it) || !status.copies.contains(it)) {
+                let text = format!(
+                    "volume {} grows once {peer} has a replica of that size in sync",
+                    volume.name
+                );
+                return Ok(Outcome::Pending(Some(text)));
+            }
+            volumes::resize(&active.text, volume)?;
+        }
+
+        let text = "it is suspended on quorum loss only after its next switchover";
+        Ok(Outcome::Settled(
+            (!gate::update_suspension(running)).then(|| text.into()),
+        ))
+    }
+
+    /// Stops a group that has left the configuration. Its lease is kept while another node would take over.
+    pub(super) fn retire(&mut self, active: &Active, status: &GroupStatus) -> Result<Outcome> {
+        let name = &status.name;
+        let (Some(running), Some(generated)) =
+            (deployment::running(name), Deployed::generated(name))
+        else {
+            return Ok(Outcome::Pending(None));
+        };
+        self.report.config = 0;
+        let peers = self.peers(&active.me, status);
+        let Some(awaited) = peers.iter().find(|it| !it.is_gone) else {
+            systemctl::run("stop --no-block", &UnitNames(&running).primary())?;
+            return Ok(Outcome::Pending(None));
+        };
+
+        let mut parts = &generated.in_effect - &running.storage_parts();
+        parts.retain(|part| can_wait(part));
+        if !parts.is_empty() && open_file(name).exists() {
+            let plan = Plan {
+                me: active.me.clone(),
+                epoch: status.epoch,
+                text: active::decode(&std::fs::read(file(name, "kdl")).reading(file(name, "kdl"))?),
+                held_back: &parts | &generated.held_back,
+            };
+            self.step = Some(plan.start(&running)?);
+        }
+        let text = format!(
+            "the group has been removed here; deploy that to {} too",
+            awaited.name
+        );
+        Ok(Outcome::Pending(Some(text)))
+    }
+}
+
+/// Fails if a new volume cannot be created here, or would hide data that no import covers.
+fn check_volumes(round: &Round, situation: &Situation) -> Result {
+    let volumes = round.group.volumes.iter();
+    for volume in volumes.filter(|it| situation.volumes.contains(&it.part())) {
+        volumes::check(volume, &situation.me)?;
+        for place in volume.file_systems().map(|it| &it.mount_point) {
+            ensure!(
+                situation.existing.contains(&volume.part())
+                    || !hotspare_state::has_data(place.as_ref(), round.spec),
+                No,
+                "{place} contains data that volume {} would hide; mount it elsewhere, and bind a directory of it there",
+                volume.name
+            );
+        }
+    }
+    Ok(())
+}
+
+fn wait_for(round: &Round, wait: &Wait) -> Result<Outcome> {
+    let group = round.group;
+    if let Wait::Handover(node) = wait {
+        ensure!(
+            !group.failback,
+            No,
+            "{node} has the data for the new storage, and can import it only without automatic failback"
+        );
+        if round
+            .status
+            .candidates
+            .iter()
+            .any(|it| it.name == *node && it.ready)
+        {
+            let request = ControlRequest::Switchover {
+                group: group.name.clone(),
+                to: Some(node.clone()),
+            };
+            control::into_result(control::call(&request)?)?;
+        }
+    }
+    let setting = if round.spec.is_some() {
+        "importFrom"
+    } else {
+        "`import-from`"
+    };
+    Ok(Outcome::Pending(Some(wait.describe(setting))))
+}

@@ -1,0 +1,103 @@
+//! The round of a standby: it prepares for an import, and then follows the primary.
+
+use super::{Monitor, Outcome, Round};
+use crate::decision::{Situation, StandbyAction};
+use crate::{directories, volumes};
+use hotspare_config::parts::Parts;
+use hotspare_ipc::Role;
+use hotspare_ipc::deployment::{establish, established};
+use hotspare_node::units::{is_running, running_with_dependents};
+use hotspare_os::prelude::*;
+use hotspare_os::systemctl;
+
+impl Monitor {
+    pub(super) fn on_standby(&mut self, round: &Round) -> Result<Outcome> {
+        let Round {
+            group, generated, ..
+        } = round;
+        let name = &group.name;
+        self.report.primary = None;
+        let mut situation = self.observe(round, &Parts::new());
+        let new_volumes = Vec::from_iter(
+            group
+                .volumes
+                .iter()
+                .filter(|it| situation.volumes.contains(&it.part())),
+        );
+        let running = running_additions(&situation);
+
+        let obstacle = new_volumes
+            .iter()
+            .try_for_each(|it| volumes::check(it, &situation.me));
+        self.report.is_ready =
+            obstacle.is_ok() && situation.in_use.is_empty() && running.is_empty();
+        situation.own.is_ready = self.report.is_ready;
+        obstacle?;
+
+        match situation.on_standby() {
+            StandbyAction::Admit(parts) => {
+                for volume in &new_volumes {
+                    volumes::create(volume, &situation.me, false)?;
+                }
+                establish(name, &(&generated.in_effect | &parts))?;
+                systemctl::daemon_reload()?;
+                let engines = new_volumes.iter().map(|it| volumes::engine(it));
+                systemctl::run_all("start --no-block", &Vec::from_iter(engines))?;
+            }
+            StandbyAction::Prepare => {
+                let mut parts = generated.in_effect.clone();
+                for bind in group
+                    .binds()
+                    .filter(|it| situation.directories.contains(&it.part()))
+                {
+                    parts = &parts
+                        - &directories::users(
+                            group,
+                            bind,
+                            &generated.in_effect,
+                            &situation.additions,
+                        );
+                }
+                establish(name, &parts)?;
+                systemctl::daemon_reload()?;
+                systemctl::run_all("stop", &running_with_dependents(&running))?;
+            }
+            StandbyAction::None => return self.rest_on_standby(round, &situation),
+        }
+        Ok(Outcome::Pending(None))
+    }
+
+    fn rest_on_standby(&mut self, round: &Round, situation: &Situation) -> Result<Outcome> {
+        let Round {
+            group, generated, ..
+        } = round;
+        let parts = established(&group.name);
+        // The generator cannot read the record while /var is not mounted.
+        let storage = &situation.volumes | &situation.directories;
+        if !storage.is_disjoint(&parts) {
+            systemctl::daemon_reload()?;
+            return Ok(Outcome::Pending(None));
+        }
+        if parts != generated.in_effect {
+            establish(&group.name, &generated.in_effect)?;
+            if round.status.role == Role::Standby {
+                let cleanups = group.without(&generated.held_back).volumes;
+                let cleanups = cleanups.iter().filter_map(|it| it.cleanup_unit());
+                let units = Vec::from_iter(group.standby_units.iter().cloned().chain(cleanups));
+                systemctl::run_all("start --no-block --job-mode=fail", &units)?;
+            }
+        }
+
+        self.maintain_replicas(round)?;
+        Ok(if situation.additions.is_empty() && self.report.has_grown {
+            Outcome::Settled(None)
+        } else {
+            Outcome::Pending(None)
+        })
+    }
+}
+
+fn running_additions(situation: &Situation) -> Vec<String> {
+    let units = situation.additions.iter().filter(|it| !it.contains(' '));
+    units.filter(|unit| is_running(unit)).cloned().collect()
+}

@@ -1,0 +1,62 @@
+//! What a candidate tells the others about one group.
+
+use hotspare_config::{Config, Group, digest};
+use hotspare_state::Manifest;
+use hotspare_wire::footprint::MESSAGE_MAX;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// It travels as JSON. Later releases may add fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The result of [`config_digest`].
+    pub config: u64,
+    /// The hashes of the volumes that have data here, and of the new directories that have local data.
+    pub data: BTreeSet<u32>,
+    /// Set by the primary.
+    pub primary: Option<Progress>,
+    /// A standby would not start a service without the directories that are about to be imported.
+    pub is_ready: bool,
+    /// Its backing files have their declared sizes.
+    pub has_grown: bool,
+    /// The versions that have used the primary's data.
+    pub manifest: Option<Manifest>,
+}
+
+/// How much of the configured storage the primary uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    pub has_volumes: bool,
+    pub has_directories: bool,
+    /// It is the source of the rest, and waits until the standbys are ready.
+    pub is_source: bool,
+}
+
+pub fn hash(part: &str) -> u32 {
+    digest(part.as_bytes()) as u32
+}
+
+/// Returns the digest of the cluster's settings and of the group's storage, part of which NixOS derives on each node.
+pub fn config_digest(config: &Config, group: &Group) -> u64 {
+    let storage = Vec::from_iter(group.storage_parts()).join("\n");
+    digest(format!("{:x}\n{storage}", config.settings).as_bytes())
+}
+
+impl Report {
+    pub fn has_data(&self, part: &str) -> bool {
+        self.data.contains(&hash(part))
+    }
+
+    /// Omits the versions that do not fit in a message. The manifest on the volume still protects them.
+    pub fn encode(mut self) -> String {
+        loop {
+            let text = serde_json::json!(self).to_string();
+            let versions = self.manifest.as_mut().map(|it| &mut it.versions);
+            if text.len() <= MESSAGE_MAX || versions.and_then(|it| it.pop_last()).is_none() {
+                return text;
+            }
+        }
+    }
+}

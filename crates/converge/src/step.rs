@@ -1,0 +1,363 @@
+//! Advances a running group to a new configuration.
+//!
+//! A step runs in the group's slice, so it ends with the lease term. Each of its stages leaves a state from which
+//! this node, or the next primary, can start the group.
+
+use crate::transition::Transition;
+use crate::volumes::{self, Replica};
+use crate::{directories, gate, reload_lease_client};
+use hotspare_bus::Unit;
+use hotspare_config::parts::Parts;
+use hotspare_config::{BindMount, Group, Volume, is_own_unit};
+use hotspare_daemon::say;
+use hotspare_ipc::deployment::{self, Deployed, establish, established};
+use hotspare_ipc::gate_files::{file, open_file};
+use hotspare_node::units::{is_running, running_with_dependents};
+use hotspare_os::prelude::*;
+use hotspare_os::{files, process, systemctl, unit_block, wait};
+use hotspare_state::Spec;
+use hotspare_units::membership::{self, MemberKind};
+use hotspare_units::names::UnitNames;
+use serde::{Deserialize, Serialize};
+use std::os::unix::fs::MetadataExt;
+use std::process::Child;
+use std::time::Duration;
+
+/// How long another daemon-reload may hide the generator's files.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub me: String,
+    pub epoch: u64,
+    /// The configuration, and the parts of its group that must still wait.
+    pub text: String,
+    pub held_back: Parts,
+}
+
+impl Plan {
+    /// Starts the step. The child exits with it, and [`Plan::result`] then has its result.
+    pub fn start(&self, group: &Group) -> Result<Child> {
+        let names = UnitNames(group);
+        files::write_json(file(&group.name, "plan"), self, 0o600)?;
+        files::write(
+            file(&group.name, "result"),
+            "the change was interrupted",
+            0o600,
+        )?;
+        let properties = [
+            format!("Slice={}", names.slice()),
+            format!("PartOf={}", names.gate()),
+            format!("After={}", names.gate()),
+            format!("ConditionPathExists={}", open_file(&group.name).display()),
+            "IgnoreOnIsolate=yes".into(),
+            "SuccessExitStatus=TERM KILL".into(),
+        ];
+        cmd!(
+            "systemd-run",
+            "--quiet",
+            "--collect",
+            "--service-type=oneshot",
+            "--setenv=PATH"
+        )
+        .arg(format!("--unit={}", unit(&group.name)))
+        .arg(format!(
+            "--description=Apply the configuration to group {}",
+            group.name
+        ))
+        .args(properties.map(|it| format!("--property={it}")))
+        .arg(process::find_own("hotspare").context(Exit::Unavailable, "cannot find hotspare")?)
+        .args(["converge", &group.name])
+        .spawn()
+        .context(Exit::Unavailable, "cannot run systemd-run")
+    }
+
+    pub fn result(group: &str) -> Result {
+        let _ = files::remove(file(group, "plan"));
+        let failure = files::read_or_empty(file(group, "result"));
+        ensure!(failure.is_empty(), No, "{failure}");
+        Ok(())
+    }
+}
+
+pub(crate) fn unit(group: &str) -> String {
+    format!("hotspare-converge@{group}.service")
+}
+
+/// Runs the step. Its unit never fails, because that would fail a NixOS switch.
+pub fn run(group: &str) -> Result<Exit> {
+    let plan = files::read_json(file(group, "plan")).reading(file(group, "plan"))?;
+    let result = Step::new(group, plan).and_then(|step| step.run());
+    let failure = result.err().map(|it| it.to_string()).unwrap_or_default();
+    files::write(file(group, "result"), failure, 0o600)?;
+    Ok(Exit::Done)
+}
+
+fn generated(group: &str) -> Result<Deployed> {
+    wait::poll(
+        RELOAD_TIMEOUT,
+        50,
+        || Deployed::generated(group),
+        Option::is_some,
+    )
+    .context(
+        Exit::TempFail,
+        "systemd has not generated the group's units",
+    )
+}
+
+fn units_of(parts: &Parts) -> Vec<String> {
+    parts
+        .iter()
+        .filter(|it| !it.contains(' '))
+        .cloned()
+        .collect()
+}
+
+struct Step {
+    plan: Plan,
+    before: Group,
+    after: Group,
+    loaded: Deployed,
+    transition: Transition,
+}
+
+impl Step {
+    fn new(name: &str, plan: Plan) -> Result<Step> {
+        let config = hotspare_node::edit::parse(&plan.text)?;
+        let (before, after) = deployment::running(name)
+            .zip(config.group(name))
+            .context(Exit::No, "the group no longer runs here")?;
+        let before = before.on(&plan.me);
+        let after = after.without(&plan.held_back).on(&plan.me);
+        Ok(Step {
+            transition: Transition::between(&before, &after),
+            loaded: generated(name)?,
+            plan,
+            before,
+            after,
+        })
+    }
+
+    fn new_volumes(&self) -> impl Iterator<Item = &Volume> {
+        let known = self.before.storage_parts();
+        self.after
+            .volumes
+            .iter()
+            .filter(move |it| !known.contains(&it.part()))
+    }
+
+    fn new_binds(&self) -> impl Iterator<Item = &BindMount> {
+        let is_new = |new: &&BindMount| self.before.binds().all(|old| old.mount != new.mount);
+        self.after.binds().filter(is_new)
+    }
+
+    fn run(&self) -> Result {
+        let name = &self.after.name;
+        let spec = Spec::installed(name);
+        let is_on_new_volume =
+            |bind: &BindMount| self.new_volumes().any(|it| it.stack.binds.contains(bind));
+        let known = self.before.storage_parts();
+        let is_missing = |it: &&BindMount| {
+            !known.contains(&it.part()) && !is_on_new_volume(it) && !directories::exists(it)
+        };
+        let imports = Vec::from_iter(self.new_binds().filter(is_missing));
+        directories::check(&imports, spec.as_ref())?;
+
+        gate::widen(&self.before, &self.after)?;
+        let mut unused = Vec::new();
+        for volume in self.new_volumes() {
+            if volumes::replica(volume, &self.plan.me) != Replica::Used {
+                volumes::create(volume, &self.plan.me, true)?;
+                unused.push(volume);
+            }
+        }
+
+        let stopped = self.stop_users()?;
+        let result =
+            directories::import(&imports, spec.as_ref()).and_then(|()| self.advance(&unused));
+        let restarted = systemctl::run_all("start --no-block", &stopped);
+        result.and(restarted)?;
+        say!("{name}: applied the configuration to the running group");
+        Ok(())
+    }
+
+    /// Stops the services whose files are about to change, and returns the units that must start again.
+    fn stop_users(&self) -> Result<Vec<String>> {
+        let name = &self.after.name;
+        let in_effect = &self.loaded.in_effect;
+        let additions = &(&self.after.parts() - in_effect) | &self.loaded.held_back;
+        let mut users = Parts::new();
+        for bind in self.new_binds() {
+            users.extend(directories::users(&self.after, bind, in_effect, &additions));
+            users.extend(units_of(&additions));
+        }
+        // After a power failure, they must not write to a local directory that has already been copied.
+        establish(name, &(&established(name) - &users))?;
+
+        if self.transition.restarts_services {
+            users.extend(units_of(in_effect));
+        }
+        let running = running_with_dependents(&Vec::from_iter(users));
+        systemctl::run_all("stop", &running)?;
+        Ok(running)
+    }
+
+    fn advance(&self, unused_volumes: &[&Volume]) -> Result {
+        let name = &self.after.name;
+        let primary = UnitNames(&self.after).primary();
+        let related = |property| -> Result<Parts> {
+            Ok(Unit::read(&primary)?
+                .list(&[property])
+                .into_iter()
+                .collect())
+        };
+        let (had_parts, had_wants) = (related("ConsistsOf")?, related("Wants")?);
+        let had_members = Deployed::saved(name).unwrap_or_default().in_effect;
+
+        let previous = (
+            std::fs::read(file(name, "kdl")),
+            std::fs::read(file(name, "parts")),
+        );
+        self.save()?;
+        if let Err(failure) = self.announce_volumes(unused_volumes) {
+            for (extension, text) in [("kdl", previous.0), ("parts", previous.1)] {
+                text.map_or(Ok(()), |text| self.replace(extension, &text))?;
+            }
+            return Err(failure);
+        }
+        systemctl::daemon_reload()?;
+        let deployed = generated(name)?;
+        gate::update_suspension(&self.after);
+
+        // NixOS has already dropped the members that its switch has removed.
+        let mut leaving = &had_parts - &related("ConsistsOf")?;
+        leaving.extend(units_of(&(&had_members - &deployed.in_effect)));
+        self.stop(&leaving)?;
+        self.start_storage()?;
+        establish(name, &deployed.in_effect)?;
+        files::write_json(file(name, "parts"), &deployed, 0o644)?;
+        self.start(&deployed, &had_wants, &related("Wants")?)?;
+
+        gate::narrow(&self.before, &self.after)?;
+        reload_lease_client()?;
+        systemctl::run("start --no-block", "hotspare-leased.service") // it wants the new checks
+    }
+
+    /// Replaces a file of the lease term, and keeps the permissions that the gate has chosen.
+    fn replace(&self, extension: &str, text: &[u8]) -> Result {
+        let path = file(&self.after.name, extension);
+        let mode = path.metadata().map_or(0o644, |it| it.mode() & 0o777);
+        files::write(path, text, mode)
+    }
+
+    /// Saves the new configuration as that of the lease term.
+    fn save(&self) -> Result {
+        let held_back = self.plan.held_back.clone();
+        let in_effect = &(&self.loaded.in_effect | &self.loaded.held_back) - &held_back;
+        let deployed = serde_json::json!(Deployed {
+            in_effect,
+            held_back
+        });
+        self.replace("parts", deployed.to_string().as_bytes())?;
+        self.replace("kdl", self.plan.text.as_bytes())
+    }
+
+    /// Tells the lease client of the new volumes, which it must know before they are promoted.
+    fn announce_volumes(&self, unused: &[&Volume]) -> Result {
+        if self.new_volumes().next().is_some() {
+            reload_lease_client()?;
+        }
+        match unused.first().filter(|_| self.before.has_data()) {
+            Some(volume) => {
+                volumes::record_alone(&self.after, volume, &self.plan.me, self.plan.epoch)
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn stop(&self, leaving: &Parts) -> Result {
+        let transition = &self.transition;
+        // A unit may also have left because it is now shared, or has joined another group.
+        let is_blocked = |unit: &String| {
+            let is_gated = std::path::Path::new(&unit_block::gate(unit)).exists();
+            !is_gated && (self.after.held_back.contains(unit) || !unit_block::read(unit).is_empty())
+        };
+        let stops = leaving
+            .iter()
+            .filter(|unit| is_own_unit(unit) || is_blocked(unit))
+            .filter(|unit| !unit.ends_with(".mount") && !transition.renumbered.contains(unit))
+            .chain(&transition.stops)
+            .filter(|unit| is_running(unit));
+        systemctl::run_all("stop", &Vec::from_iter(stops))?;
+
+        // `vip-claim` does not handle this signal, so it leaves the addresses to the process that replaces it.
+        for unit in &transition.renumbered {
+            systemctl::run("kill --signal=HUP --kill-whom=main", unit)?;
+        }
+        let addresses = (0..self.after.addresses.len()).map(|n| UnitNames(&self.after).address(n));
+        if !transition.renumbered.is_empty() {
+            systemctl::run_all("start --no-block", &Vec::from_iter(addresses))?;
+        }
+
+        for mount in &transition.unmounts {
+            // A mount that is still configured stops through systemd, which would otherwise see it fail.
+            if self
+                .after
+                .mounts()
+                .any(|it| it.mount_point == mount.mount_point)
+            {
+                systemctl::run("stop", &mount.unit())?;
+            } else if directories::is_mounted(&mount.mount_point) {
+                process::run("umount", &["--lazy", &mount.mount_point])?;
+            }
+        }
+        Ok(())
+    }
+
+    fn start_storage(&self) -> Result {
+        let names = UnitNames(&self.after);
+        let is_same = self.before.storage_units() == self.after.storage_units();
+        if is_same && self.transition.unmounts.is_empty() {
+            return Ok(());
+        }
+        systemctl::run_all(
+            "start",
+            &Vec::from_iter(self.new_volumes().map(volumes::engine)),
+        )?;
+        systemctl::run_all("start", &self.after.storage_units())?;
+        if self.after.mounts().next().is_some() {
+            systemctl::run("restart", &names.tmpfiles())?;
+        }
+        Ok(())
+    }
+
+    /// Starts what is new or has been stopped for the change, but nothing that an administrator has stopped.
+    fn start(&self, deployed: &Deployed, had_wants: &Parts, wants: &Parts) -> Result {
+        let mut units = wants - had_wants;
+        units.extend(
+            self.transition
+                .stops
+                .iter()
+                .filter(|it| wants.contains(*it))
+                .cloned(),
+        );
+
+        let new = &deployed.in_effect - &self.loaded.in_effect;
+        let members = membership::gated(&[&self.after]).into_values().flatten();
+        for (unit, kind) in members.filter(|(unit, _)| new.contains(unit)) {
+            if kind == MemberKind::Auxiliary {
+                units.extend(
+                    self.after
+                        .units
+                        .iter()
+                        .filter(|it| it.ends_with(".target"))
+                        .cloned(),
+                );
+            } else {
+                units.insert(unit);
+            }
+        }
+        systemctl::run_all("start --no-block", &Vec::from_iter(units))
+    }
+}

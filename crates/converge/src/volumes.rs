@@ -1,0 +1,199 @@
+//! Creates and enlarges this node's replicas of the volumes that have a `create` line.
+
+use hotspare_backing::offline;
+use hotspare_config::{Group, Volume};
+use hotspare_daemon::say;
+use hotspare_ipc::{Client, ControlReply, ControlRequest};
+use hotspare_node::control;
+use hotspare_os::prelude::*;
+use hotspare_os::wait;
+use hotspare_protocol::volume::VolumeAction;
+use hotspare_volume_steps::{allocate, ensure_free_space, ensure_persistent};
+use std::io::ErrorKind;
+use std::time::Duration;
+
+/// How long the voters may take to record another in-sync set.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Replica {
+    Missing,
+    /// It waits for its initial sync.
+    Empty,
+    /// It was created as the source of that sync, and has not been promoted yet.
+    First,
+    /// It has been used, or cannot be read.
+    Used,
+}
+
+pub fn engine(volume: &Volume) -> String {
+    format!("hotspare-replicate@{}.service", volume.name)
+}
+
+pub fn replica(volume: &Volume, me: &str) -> Replica {
+    match offline::superblock(&volume.backings[me], &volume.name) {
+        Ok(None) => Replica::Missing,
+        Err(error) if error.kind() == ErrorKind::NotFound => Replica::Missing,
+        Ok(Some(found)) if found.generation == 0 && found.consistent => Replica::First,
+        Ok(Some(found)) if found.generation == 0 => Replica::Empty,
+        _ => Replica::Used,
+    }
+}
+
+fn backing(volume: &Volume, me: &str) -> String {
+    volume.backings[me].path.to_string_lossy().into_owned()
+}
+
+fn missing_bytes(volume: &Volume, me: &str) -> u64 {
+    let length = std::fs::metadata(backing(volume, me)).map_or(0, |it| it.len());
+    volume.size.unwrap_or_default().saturating_sub(length)
+}
+
+/// Fails if this node cannot get a replica.
+pub fn check(volume: &Volume, me: &str) -> Result {
+    let (name, path) = (&volume.name, backing(volume, me));
+    if replica(volume, me) != Replica::Missing {
+        return Ok(());
+    }
+    ensure!(
+        volume.is_declared,
+        No,
+        "volume {name} has no replica here; set `create` for it, or run `hotspare volume create {name}`"
+    );
+    if volume.size.is_some() {
+        ensure_persistent(&path)?;
+        return ensure_free_space(&path, missing_bytes(volume, me));
+    }
+    ensure!(
+        std::path::Path::new(&path).exists(),
+        No,
+        "cannot create volume {name}: {path} does not exist"
+    );
+    Ok(())
+}
+
+/// Creates the replica unless it exists. The command refuses a backing that has other data.
+pub fn create(volume: &Volume, me: &str, is_first: bool) -> Result {
+    let mut flags = Vec::new();
+    match (replica(volume, me), is_first) {
+        (Replica::Missing, _) => check(volume, me)?,
+        (Replica::Empty, true) => flags.push("--again"),
+        // This keeps the data, and declares it current in this lease term.
+        (Replica::First, true) => return run_create(volume, &["--again", "--first"]),
+        (Replica::First, false) => fail!(
+            No,
+            "its replica of {0} has other data than the primary's; to discard that, run `hotspare volume create {0} \
+             --again` here",
+            volume.name
+        ),
+        _ => return Ok(()),
+    }
+
+    if is_first {
+        flags.push("--first");
+    }
+    match volume.file_systems().next().filter(|_| is_first) {
+        Some(mount) => flags.extend(["--format", &mount.kind]),
+        None if flags.contains(&"--again") => {}
+        None => flags.push("--if-blank"),
+    }
+    // A file system discards the space when it is created.
+    let reserve = || {
+        volume
+            .size
+            .map_or(Ok(()), |size| allocate(&backing(volume, me), size))
+    };
+    reserve()?;
+    run_create(volume, &flags)?;
+    reserve()
+}
+
+fn run_create(volume: &Volume, flags: &[&str]) -> Result {
+    let output = cmd!("hotspare-replicate", "create", &volume.name)
+        .args(flags)
+        .read()?;
+    say!("{}", output.lines().next().unwrap_or_default());
+    Ok(())
+}
+
+/// Has the voters record this node as the only one in sync, because the set would vouch for the others' empty replicas
+/// of the new `volume` (D10). The request is made in place of its engine, which then readmits them.
+pub fn record_alone(group: &Group, volume: &Volume, me: &str, epoch: u64) -> Result {
+    let (group, volume) = (group.name.clone(), volume.name.clone());
+    let attach = ControlRequest::Volume {
+        group: group.clone(),
+        volume: volume.clone(),
+        born: false,
+        fit: false,
+        blank: false,
+        stalled: false,
+    };
+    let request = ControlRequest::InSync {
+        group,
+        volume,
+        epoch,
+        set_request: 1,
+        set: vec![me.into()],
+        noted: None,
+    };
+    let attempt = || -> Option<()> {
+        let mut client = Client::leased().ok()?;
+        client.set_timeout(Some(VOTE_TIMEOUT)).ok()?;
+        client
+            .send(&attach)
+            .and_then(|()| client.send(&request))
+            .ok()?;
+        while let ControlReply::Copies { chosen, acks, .. } = client.receive().ok()? {
+            if chosen == [me] && acks == [me] {
+                return Some(());
+            }
+        }
+        None
+    };
+    let is_recorded = wait::until(VOTE_TIMEOUT, 200, || attempt().is_some());
+    ensure!(
+        is_recorded,
+        TempFail,
+        "the voters have not recorded the new volume"
+    );
+    Ok(())
+}
+
+/// Enlarges the backing file to the declared size.
+pub fn extend(text: &str, volume: &Volume, me: &str) -> Result {
+    let missing = missing_bytes(volume, me);
+    if missing == 0 || replica(volume, me) == Replica::Missing {
+        return Ok(());
+    }
+    ensure_free_space(&backing(volume, me), missing)?;
+    let action = VolumeAction::Extend {
+        size: volume.size,
+        dry_run: false,
+    };
+    hotspare_volume_steps::handle(text, &volume.name, action, None).map(drop)
+}
+
+/// Returns whether the running engine has a backing of the declared size.
+pub fn has_grown(volume: &Volume) -> bool {
+    let room = volume.size.map_or(0, offline::data_bytes);
+    room == 0 || control::volume_status(&volume.name).is_ok_and(|it| it.room >= room)
+}
+
+/// Returns whether the volume, or the file system on it, is smaller than declared.
+pub fn must_resize(volume: &Volume) -> bool {
+    let Some(bytes) = volume.size.map(offline::data_bytes) else {
+        return false;
+    };
+    // The metadata of a file system takes less than a fifth of it.
+    let mount = volume
+        .mount
+        .as_ref()
+        .filter(|_| !volume.stack.has_devices());
+    let stats = mount.and_then(|it| nix::sys::statvfs::statvfs(it.mount_point.as_str()).ok());
+    stats.is_some_and(|it| it.blocks() * it.fragment_size() < bytes / 5 * 4)
+        || control::volume_status(&volume.name).is_ok_and(|it| it.bytes < bytes)
+}
+
+pub fn resize(text: &str, volume: &Volume) -> Result {
+    hotspare_volume_steps::handle(text, &volume.name, VolumeAction::Resize, None).map(drop)
+}
