@@ -236,7 +236,10 @@ pub fn same_config(config: &Config, report: &mut Report) {
             let names = other.join(", ");
             report.warn(
                 "configuration",
-                format!("differs on {names}; run `hotspare config sync` on any node"),
+                format!(
+                    "differs on {names}; {}",
+                    hotspare_node::active::sync_advice()
+                ),
             );
         }
     }

@@ -62,6 +62,23 @@ fn has_open(group: &Group, unit: &str, directory: &str) -> bool {
     })
 }
 
+/// Returns the bytes that a copy of `directory` takes.
+pub fn usage(directory: &str) -> u64 {
+    let output = process::output("du", &["-sxB1", "--", directory]).unwrap_or_default();
+    output
+        .split('\t')
+        .next()
+        .and_then(|it| it.parse().ok())
+        .unwrap_or(0)
+}
+
+/// Removes the link that leads from one path of a directory on the volume to the other.
+pub fn remove_links(source: &str) {
+    for link in paths(source).filter(|it| it.is_symlink()) {
+        let _ = std::fs::remove_file(link);
+    }
+}
+
 /// Fails if the import of `binds` would, so that no service is stopped in vain.
 pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
     let mut needed = 0;
@@ -73,12 +90,7 @@ pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
         };
         let local = local.to_string_lossy();
         spec.map_or(Ok(()), |spec| spec.check_links(&local))?;
-        let usage = process::output("du", &["-sxB1", "--", &local]).unwrap_or_default();
-        needed += usage
-            .split('\t')
-            .next()
-            .and_then(|it| it.parse::<u64>().ok())
-            .unwrap_or(0);
+        needed += usage(&local);
         hotspare_volume_steps::ensure_free_space(root, needed).map_err(|failure| {
             failure!(No, "cannot import {local}: {failure}; enlarge the volume")
         })?;

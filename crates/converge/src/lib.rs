@@ -62,7 +62,9 @@ pub fn serve() -> Result<Exit> {
         let current = status
             .as_ref()
             .map(|it| (active::file_text(), it.config.clone()));
-        if let Some(status) = &status {
+        if node::is_exported() {
+            monitors.clear();
+        } else if let Some(status) = &status {
             if source != current || active.is_none() {
                 source = current;
                 active = Active::load(status);

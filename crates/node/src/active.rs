@@ -106,8 +106,17 @@ pub fn describe_differences(
     known.sort();
     known.dedup();
     let names = known.join(", ");
-    (!known.is_empty())
-        .then(|| format!("{PATH} differs on {names}; run `hotspare config sync` on any node"))
+    (!known.is_empty()).then(|| format!("{PATH} differs on {names}; {}", sync_advice()))
+}
+
+/// Says how the nodes get the same configuration. NixOS refuses the command that does it elsewhere.
+#[must_use]
+pub fn sync_advice() -> &'static str {
+    if generated::is_generated(Path::new(PATH)) {
+        "deploy the same configuration to every node"
+    } else {
+        "on any node, run `hotspare config sync`"
+    }
 }
 
 /// Returns the digest of the configuration that hotspare-leased runs with.

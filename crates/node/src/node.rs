@@ -43,6 +43,18 @@ pub fn as_generated<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Group> {
         .collect()
 }
 
+/// Returns the file that `hotspare export` leaves.
+#[must_use]
+pub fn export_marker() -> std::path::PathBuf {
+    gate_files::file("all", "exported")
+}
+
+/// Returns whether the units and mount points must stay as `hotspare export` has left them. That ends with its pause.
+pub fn is_exported() -> bool {
+    let is_resumed = || crate::control::status(crate::control::call).is_some_and(|it| !it.paused);
+    export_marker().exists() && !(is_resumed() && std::fs::remove_file(export_marker()).is_ok())
+}
+
 /// Returns the active configuration for `file`, with a warning if that is not the file itself.
 pub fn load(file: &Path) -> Result<Config> {
     let found = active_config::find(file, hotspare_config::load)?;

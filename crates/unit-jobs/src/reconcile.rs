@@ -39,7 +39,9 @@ pub fn run(remove: bool) -> Result<Exit> {
     if remove {
         return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
     }
-    let Some(me) = me else { return Ok(Exit::Done) };
+    let Some(me) = me.filter(|_| !node::is_exported()) else {
+        return Ok(Exit::Done);
+    };
     groups
         .iter()
         .for_each(|group| clear_stale_repair(&group.name, &me.name));

@@ -18,7 +18,7 @@ pub mod service;
 mod tree;
 mod writers;
 
-pub use disk::{allocate, ensure_free_space, ensure_persistent};
+pub use disk::{allocate, ensure_free_space, ensure_persistent, unused_path};
 
 use context::LocalVolume;
 use hotspare_daemon::say;

@@ -25,6 +25,11 @@ pub struct SetupOptions {
     pub destinations: BTreeMap<String, String>,
 }
 
+/// Returns whether a new cluster gets the `defaults` line, which earlier releases cannot parse.
+pub fn knows_defaults(all: &FactsByNode) -> bool {
+    all.values().all(|it| it.knows("defaults"))
+}
+
 impl SetupOptions {
     pub fn new(args: Setup) -> Result<Self> {
         Ok(Self {
@@ -100,6 +105,11 @@ impl SetupOptions {
             .filter(|text| has_same_nodes(text, &self.args.nodes))
             .flat_map(parse)
             .collect();
+        if running.iter().any(|config| config.converges)
+            || running.is_empty() && knows_defaults(all)
+        {
+            return String::new();
+        }
         let mut groups = running.iter().flat_map(|config| &config.groups);
         let is_monitored = groups.all(|group| group.enforces_footprint || group.units.is_empty());
 

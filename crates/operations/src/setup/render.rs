@@ -16,6 +16,9 @@ pub fn render_config(
 ) -> String {
     let args = &options.args;
     let mut text = format!("cluster {}\n", quoted(options.cluster()));
+    if super::options::knows_defaults(all) {
+        text += &format!("defaults {}\n", quoted(hotspare_config::DEFAULTS));
+    }
     for node in &args.nodes {
         let links: String = plan
             .links
@@ -140,7 +143,11 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
              keys filled in:\n\n"
     );
 
-    text += &format!("cluster {}\n", quoted(options.cluster()));
+    text += &format!(
+        "cluster {}\ndefaults {}\n",
+        quoted(options.cluster()),
+        quoted(hotspare_config::DEFAULTS)
+    );
     for (n, node) in args.nodes.iter().enumerate() {
         text += &format!(
             "node {} key=\"KEY OF {node}\" {{ link \"ADDRESS {}\"; }}\n",
@@ -163,7 +170,6 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
         .iter()
         .for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text.extend(options.setting_lines());
-    text += &options.default_lines(&FactsByNode::new());
     let interface = args.interface.as_deref().unwrap_or("eth0");
     text.extend(
         args.addresses

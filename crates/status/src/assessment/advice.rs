@@ -6,6 +6,7 @@ use crate::legacy::{self, suggested_command};
 use crate::select;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Cause;
+use hotspare_node::active;
 
 pub const SYNC_CONFIG: &str = "run `hotspare config sync --yes` (without SSH or on NixOS: apply the newest configuration on every node)";
 
@@ -166,7 +167,8 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
                 .into(),
             Cause::NoQuorum => format!("on {name}, run `hotspare status`"),
             Cause::Unreachable => format!("reconnect {name} to the service network"),
-            Cause::ConfigDiffers => "on any node, run `hotspare config sync`".into(),
+            Cause::ConfigDiffers => active::sync_advice().into(),
+            Cause::OlderService => format!("upgrade the service on {name}"),
             Cause::Unhealthy => format!("on {name}, run `hotspare health`"),
             Cause::LinkQuality => {
                 "check the cable, switch port and interface errors (ip -s link)".into()

@@ -237,7 +237,7 @@ fn vote_problem(
         }
         VoteEvidence::Refuses | VoteEvidence::NotRenewing { refuses: true } => (
             format!("{voter} would not vote for {name}, because their configurations differ"),
-            "on any node, run `hotspare config sync`".into(),
+            hotspare_node::active::sync_advice().into(),
         ),
         VoteEvidence::NotRenewing { refuses: false } => (
             format!("{voter} does not renew the lease of {name} yet"),
