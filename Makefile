@@ -68,7 +68,7 @@ faults:  ## Disable each protocol rule and check that the simulators detect it; 
 	$(if $(FAULT),,cargo test -q -p hotspare-core --features faults --target-dir target/faults --lib)
 	cargo run -q --profile sim -p hotspare-tests --features faults --target-dir target/faults --example hotspare-sim -- --faults $(or $(FAULT),--table tests/faults.md) $(if $(FAULT),$(if $(PROFILE),--profile $(PROFILE)))
 	cargo run -q --profile sim -p hotspare-volume-sim --features faults --target-dir target/faults --example hotspare-volume-sim -- --faults --table tests/faults-volume.md
-	$(if $(FAULT),,SEEDS=1000 cargo test -q -p hotspare-leased --lib simulator -- --include-ignored --nocapture)
+	$(if $(FAULT),,SEEDS=1000 cargo test -q -p hotspare-leased -p hotspare-converge --lib simulator -- --include-ignored --nocapture)
 mutants: unittools  ## Run mutation tests on the core (takes hours); SHARD=0/8 runs one eighth
 	command -v cargo-mutants >/dev/null || cargo install -q --locked cargo-mutants
 	cargo mutants -p hotspare-core --test-package hotspare-core,hotspare-tests --timeout 300 --output target $(if $(SHARD),--shard $(SHARD))

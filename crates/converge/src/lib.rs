@@ -9,9 +9,9 @@ pub mod export;
 mod gate;
 mod monitor;
 mod report;
-#[cfg(test)]
-mod simulator;
 pub mod step;
+#[cfg(test)]
+mod tests;
 mod transition;
 mod volumes;
 

@@ -50,6 +50,7 @@ const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 const BY_OUTCOME: [(&str, Scenario); 33] = [
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
+    ("ExtendsBeforeGrant", Scenario::Regrouping),
     ("AcceptIgnoresLease", Scenario::ThreeVoters),
     ("TransferIgnoresLease", Scenario::VoterChange),
     ("AnyMachine", Scenario::ClonedMachine),

@@ -41,6 +41,7 @@ pub enum ModelFault {
     ReloadReleasesLock,
     NoReservations,
     ReservationsForgotten,
+    ExtendsBeforeGrant,
 }
 
 thread_local! {
@@ -250,6 +251,11 @@ pub fn all() -> Vec<(Seeded, &'static str, &'static str)> {
             M::ReservationsForgotten,
             "G2",
             "a restarted voter forgets the group of a resource",
+        ),
+        model(
+            M::ExtendsBeforeGrant,
+            "G4",
+            "a running group starts an addition before a renewal covers it",
         ),
         model(
             M::OldGateEndsNewTerm,

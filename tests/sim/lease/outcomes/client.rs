@@ -2,6 +2,7 @@
 
 use super::Scenario;
 use super::network::{Body, Scope};
+use super::resources::ResourceBits;
 use super::world::{Event, LEASE, World};
 use crate::cluster::{id, index};
 use crate::seeded::{ModelFault, is_seeded};
@@ -10,7 +11,7 @@ use hotspare_core::lease::{
     ReplicaState, Request,
 };
 use hotspare_core::message::FenceProof;
-use hotspare_core::{Epoch, Incarnation, NodeSet, Timetable};
+use hotspare_core::{Epoch, Incarnation, NodeSet, Timestamp, Timetable};
 use std::time::Duration;
 
 pub struct Client {
@@ -20,6 +21,8 @@ pub struct Client {
     list: u64,
     /// The last reported state of the replica unit.
     replica: Option<ReplicaState>,
+    /// The resources to which the running group is being extended, and when its requests began to cover them.
+    extension: Option<(ResourceBits, Timestamp)>,
 }
 
 #[derive(Clone, Copy)]
@@ -75,20 +78,16 @@ impl World {
         let process = self.unique();
         let config = self.lease_config(index);
         let machine = &mut self.machines[index];
-        let lease = Lease::new(
-            config,
-            machine.clock(self.now),
-            machine.live.boot,
-            self.rng.bits(),
-        )
-        .with_pause(machine.pause)
-        .with_suspension(self.suspends)
-        .with_manual_failover(matches!(
-            self.scenario,
-            Scenario::ManualPair | Scenario::AddressPair
-        ))
-        .with_address_failover(self.scenario == Scenario::AddressPair)
-        .with_pin(machine.live.cached_pin.unwrap_or(machine.pin), false);
+        let now = machine.clock(self.now);
+        let lease = Lease::new(config, now, machine.live.boot, self.rng.bits())
+            .with_pause(machine.pause)
+            .with_suspension(self.suspends)
+            .with_manual_failover(matches!(
+                self.scenario,
+                Scenario::ManualPair | Scenario::AddressPair
+            ))
+            .with_address_failover(self.scenario == Scenario::AddressPair)
+            .with_pin(machine.live.cached_pin.unwrap_or(machine.pin), false);
         let live = &mut machine.live;
         let claimed = live.running.is_some() && !self.is_lock;
         let mut lease = match live.page {
@@ -103,8 +102,17 @@ impl World {
                 },
             ),
         };
-        if claimed && live.loaded != machine.config.resources(machine.group) {
-            lease.end_regrouped_term();
+        let configured = machine.config.resources(machine.group);
+        let mut extension = None;
+        if claimed && live.loaded != configured {
+            let only_adds = live.loaded & !configured == 0;
+            if !only_adds || process % 2 == 0 {
+                lease.end_regrouped_term();
+            } else if is_seeded(ModelFault::ExtendsBeforeGrant) {
+                live.loaded = configured;
+            } else {
+                extension = Some((configured, now));
+            }
         }
         live.client = Some(Client {
             process,
@@ -112,6 +120,7 @@ impl World {
             lease,
             list: machine.config.list().digest(),
             replica: None,
+            extension,
         });
         let is_idle = live.running.is_none();
         let unclaimed = live.page.filter(|_| is_idle && self.is_lock);
@@ -135,12 +144,14 @@ impl World {
         };
         let commands = client.lease.handle(now, input);
         let Client { list, process, .. } = *client;
+        client.extension = client.extension.filter(|_| machine.live.running.is_some());
+        let extension = client.extension;
         let wake = client.lease.wake_at();
         let awaited = client.lease.ack_set();
         let is_loaded =
             machine.live.running.is_some() || client.lease.phase() == PhaseName::HandingOver;
         let resources = if is_loaded {
-            machine.live.loaded
+            extension.map_or(machine.live.loaded, |(resources, _)| resources)
         } else {
             machine.config.resources(machine.group)
         };
@@ -157,6 +168,10 @@ impl World {
                     self.machines[index].live.page = Some(term);
                     if !term.held {
                         self.stop(index, GateOutcome::Expired);
+                    } else if let Some((resources, _)) =
+                        extension.filter(|(_, since)| term.sent.both_past(*since))
+                    {
+                        self.machines[index].live.loaded = resources;
                     }
                 }
                 Command::StartPrimary => {
