@@ -11,56 +11,23 @@ let
   cfg = config.services.hotspare;
   inherit (import ./util.nix lib)
     concatAttrs
-    intersect
-    isWithin
     namesWhere
     normalize
     sortedSet
     ;
   topology = import ./topology.nix { inherit config lib; };
-  inherit (hotspareAnalysis)
-    groups
-    inventory
-    membership
-    state
-    ;
-  inherit (lib) escapeShellArg escapeShellArgs;
+  inherit (hotspareAnalysis) groups inventory;
 
   # The services that use each state directory of a group. If that is unknown, all of them count.
   usersByDirectory =
     name: group:
-    let
-      inherit (groups.${name}.expected) directories members;
-      ofModule = _: services: {
-        inherit services;
-        paths =
-          (state.find {
-            members = membership.find {
-              names = services;
-              outside = lib.subtractLists services (members.units ++ inventory.concrete);
-            };
-            added = [ ];
-            excluded = [ ];
-          }).directories;
-      };
-      ofEntry = entry: paths: {
-        services = intersect members.services (membership.ownUnits entry);
-        paths = map normalize paths;
-      };
-      claims =
-        lib.mapAttrsToList ofModule (builtins.groupBy inventory.nameFor members.services)
-        ++ lib.mapAttrsToList ofEntry group.state;
-      usersOf =
-        directory:
-        let
-          known = lib.concatMap (
-            claim: lib.optionals (lib.any (isWithin directory) claim.paths) claim.services
-          ) claims;
-        in
-        if known == [ ] then members.services else known;
-    in
     lib.optional (group.modules ++ group.services != [ ]) (
-      lib.genAttrs directories (directory: lib.optionals (hasStorage group) (usersOf directory))
+      lib.mapAttrs (
+        _: known:
+        lib.optionals (hasStorage group) (
+          if known == [ ] then groups.${name}.expected.members.services else known
+        )
+      ) groups.${name}.users
     );
   directories = builtins.zipAttrsWith (_: users: sortedSet (lib.concatLists users)) (
     topology.concatLocalGroups usersByDirectory
@@ -85,46 +52,36 @@ let
     name: group: lib.optionals (group.importFrom == null) (lib.attrNames groups.${name}.binds)
   );
 
-  program = pkgs.writeShellScript "hotspare-locations" ''
-    PATH=${lib.makeBinPath [ pkgs.coreutils ]}
-    host=${escapeShellArg topology.host}
-    records=/var/lib/hotspare-gate/locations
-    active=/etc/hotspare/cluster.kdl
-    configuration=${config.environment.etc."hotspare/cluster.kdl".source}
-    declare -A directories=(${
-      toString (
-        lib.mapAttrsToList (
-          path: units: "[${escapeShellArg path}]=${escapeShellArg (toString units)}"
-        ) directories
-      )
-    })
-    enabled=(${escapeShellArgs (sortedSet (lib.filter inventory.isService enabled))})
-    generated=/run/systemd/generator
-    without_import=(${escapeShellArgs withoutImport})
-    local_names=(${escapeShellArgs (topology.concatLocalGroups statefulNamesIn)})
-    listed=(${
-      escapeShellArgs (
-        lib.concatMap (name: map (it: "${name}:${it}") (namesIn cfg.groups.${name})) (
-          namesWhere hasStorage cfg.groups
-        )
-      )
-    })
-    ${builtins.readFile ./locations.sh}
-  '';
+  # crates/state/src/locations.rs describes the fields.
+  plan = pkgs.writeText "hotspare-locations.json" (
+    builtins.toJSON {
+      inherit directories withoutImport;
+      inherit (topology) host;
+      configuration = "${config.environment.etc."hotspare/cluster.kdl".source}";
+      enabled = sortedSet (lib.filter inventory.isService enabled);
+      localNames = topology.concatLocalGroups statefulNamesIn;
+      listed = lib.concatMap (name: map (it: "${name}:${it}") (namesIn cfg.groups.${name})) (
+        namesWhere hasStorage cfg.groups
+      );
+      groups = lib.mapAttrs (name: group: {
+        units = groups.${name}.derived.units ++ group.services;
+        trees =
+          lib.concatMap lib.attrNames (usersByDirectory name group)
+          ++ map normalize (topology.mountPointsOf group);
+      }) topology.checkedGroups;
+    }
+  );
+  command = action: "${lib.getExe' cfg.package "hotspare"} state ${action}-locations ${plan}";
 
   # A boot into another generation does not run the pre-switch checks.
   verifyAtStart =
-    name: group:
-    let
-      units = groups.${name}.derived.units ++ group.services;
-      trees = lib.concatMap lib.attrNames (usersByDirectory name group) ++ topology.mountPointsOf group;
-      script = pkgs.writeShellScript "hotspare-verify-${name}" ''
-        units=${escapeShellArg (toString units)} exec ${program} verify ${escapeShellArgs trees}
-      '';
-    in
+    name: _:
     map (
-      unit: lib.nameValuePair "hotspare-${unit}-${name}" { serviceConfig.ExecStartPre = "${script}"; }
-    ) ([ "admit" ] ++ lib.optional (groups.${name}.root != null) "state");
+      unit:
+      lib.nameValuePair "hotspare-${unit}-${name}" {
+        serviceConfig.ExecStartPre = "${command "verify"} ${name}";
+      }
+    ) ([ "admit" ] ++ lib.optional (groups.${name}.root != null && !topology.converges) "state");
 in
 {
   config = lib.mkIf (cfg.enable && topology.usesOptions) (
@@ -137,13 +94,13 @@ in
             serviceConfig = {
               Type = "oneshot";
               RemainAfterExit = true;
-              ExecStart = "${program} record";
+              ExecStart = command "record";
             };
           };
         };
       }
       (lib.optionalAttrs (options.system ? preSwitchChecks) {
-        system.preSwitchChecks.hotspare-locations = "${program} check";
+        system.preSwitchChecks.hotspare-locations = command "check";
       })
     ]
   );

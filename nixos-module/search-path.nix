@@ -7,6 +7,7 @@
 }:
 let
   cfg = config.services.hotspare;
+  topology = import ./topology.nix { inherit config lib; };
 
   dropIn = {
     overrideStrategy = "asDropin";
@@ -58,9 +59,7 @@ let
     "hotspare-notify@"
     "hotspare-replicate@"
   ]
-  ++
-    map (volume: "hotspare-replicate@${volume.name}")
-      (import ./topology.nix { inherit config lib; }).localVolumes;
+  ++ map (volume: "hotspare-replicate@${volume.name}") topology.localVolumes;
   # A switch must not interrupt or repeat these.
   jobs = [
     "hotspare-doctor"
@@ -70,7 +69,8 @@ let
     "hotspare-reconcile"
     "hotspare-recover"
     "hotspare-verify@"
-  ];
+  ]
+  ++ map (group: "hotspare-mounts@${group}") topology.guardedGroups;
 in
 {
   systemd.services = lib.mkMerge [

@@ -10,12 +10,20 @@
 }:
 let
   cfg = config.services.hotspare;
-  inherit (import ./util.nix lib) concatAttrs isWithinAny normalize;
+  inherit (import ./util.nix lib)
+    concatAttrs
+    isWithin
+    isWithinAny
+    normalize
+    ;
   inherit (import ./topology.nix { inherit config lib; })
     checkedGroups
     concatLocalGroups
+    converges
     gateFile
+    guardedGroups
     host
+    localGroups
     moduleGroups
     mountPointsOf
     roleUnit
@@ -24,82 +32,78 @@ let
   inherit (lib) escapeShellArg escapeShellArgs;
 
   statefulGroups = lib.filterAttrs (name: _: groups.${name}.root != null) moduleGroups;
+  # In a cluster that converges, hotspare-converge.service imports the directories.
+  preparedGroups = lib.optionalAttrs (!converges) statefulGroups;
   records = "/var/lib/hotspare-gate/superseded";
-  accounts =
-    database: kind:
-    concatAttrs (
-      key: id: lib.optional (id != null) "${database}:${config.users.${kind}.${key}.name}:${toString id}"
+  idsByName =
+    kind: ids:
+    lib.mapAttrs' (key: lib.nameValuePair config.users.${kind}.${key}.name) (
+      lib.filterAttrs (_: id: id != null) ids
     );
   copiesIn =
     trees:
-    map (rule: "${normalize rule.path} ${rule.argument}") (
-      lib.filter (
-        rule:
-        lib.hasPrefix "C" rule.type
-        && isWithinAny trees (normalize rule.path)
-        && lib.hasPrefix "/nix/store/" rule.argument
-      ) inventory.tmpfiles
-    );
+    map
+      (rule: [
+        (normalize rule.path)
+        rule.argument
+      ])
+      (
+        lib.filter (
+          rule:
+          lib.hasPrefix "C" rule.type
+          && isWithinAny trees (normalize rule.path)
+          && lib.hasPrefix "/nix/store/" rule.argument
+        ) inventory.tmpfiles
+      );
 
-  program =
+  # crates/state/src/spec.rs describes the fields.
+  specOf =
     name: group:
-    pkgs.writeShellScript "hotspare-state-${name}" ''
-      PATH=${
-        lib.makeBinPath [
-          pkgs.coreutils
-          pkgs.diffutils
-          pkgs.findutils
-          pkgs.gnugrep
-          pkgs.util-linux
-          config.systemd.package
-        ]
-      }
-      group=${escapeShellArg name}
-      host=${escapeShellArg host}
-      import_from=${escapeShellArg (toString group.importFrom)}
-      root=${escapeShellArg (toString groups.${name}.root)}
-      volume=${escapeShellArg (toString group.stateVolume)}
-      default_root=/srv/hotspare/$volume
-      explicit_mounts=(${escapeShellArgs (mountPointsOf group)})
-      records=${records}/$group
-      active_file=/etc/hotspare/cluster.kdl
-      checked=/run/hotspare-checked-$group
-      id_maps=/var/lib/nixos
-      state_version=${escapeShellArg config.system.stateVersion}
-      directories=(${escapeShellArgs (lib.attrNames groups.${name}.binds)})
-      link_targets=(${
-        escapeShellArgs (
-          map normalize (
-            hotspareAnalysis.state.hostTrees
-            ++ mountPointsOf group
-            ++ lib.filter (
-              path: lib.hasPrefix "/" path && !hotspareAnalysis.state.isShared (normalize path)
-            ) group.exclude
-          )
-        )
-      })
-      tmpfiles_copies=(${
-        escapeShellArgs (copiesIn (mountPointsOf group ++ lib.attrNames groups.${name}.binds))
-      })
-      layout=(${escapeShellArgs groups.${name}.derived.layout})
-      services=(${
-        escapeShellArgs (
-          lib.filter inventory.isService (lib.unique (groups.${name}.expected.units ++ group.services))
-        )
-      })
-      accounts=(${
-        escapeShellArgs (
-          accounts "passwd" "users" (cfg.derived.${name}.uids or { })
-          ++ accounts "group" "groups" (cfg.derived.${name}.gids or { })
-        )
-      })
-      ${builtins.readFile ./state.sh}
-    '';
+    let
+      inherit (groups.${name}) binds derived expected;
+      root = lib.optionalString (groups.${name}.root != null) (normalize groups.${name}.root);
+      directories = lib.attrNames binds;
+      explicitMounts = map normalize (mountPointsOf group);
+      excludedPaths = map normalize (lib.filter (lib.hasPrefix "/") group.exclude);
+    in
+    {
+      inherit
+        converges
+        directories
+        explicitMounts
+        host
+        root
+        ;
+      inherit (config.system) stateVersion;
+      inherit (derived) layout;
+      inherit (group) importFrom;
+      inherit (groups.${name}) users versions;
+      group = name;
+      volume = toString group.stateVolume;
+      linkTargets =
+        map normalize hotspareAnalysis.state.hostTrees
+        ++ explicitMounts
+        ++ lib.filter (path: !hotspareAnalysis.state.isShared path) excludedPaths;
+      tmpfilesCopies = copiesIn (explicitMounts ++ directories);
+      services = lib.filter inventory.isService (lib.unique (expected.units ++ group.services));
+      uids = idsByName "users" (cfg.derived.${name}.uids or { });
+      gids = idsByName "groups" (cfg.derived.${name}.gids or { });
+      isRootData = directories == [ ] && lib.filter (isWithin root) expected.layout == [ root ];
+    };
+  specs =
+    lib.mapAttrs
+      (name: group: pkgs.writeText "hotspare-state-${name}.json" (builtins.toJSON (specOf name group)))
+      (
+        lib.filterAttrs (
+          _: group: group.modules ++ group.services != [ ] || converges && group.replica != null
+        ) localGroups
+      );
+  command = name: action: "${lib.getExe' cfg.package "hotspare"} state ${action} ${specs.${name}}";
 
-  oneshot = name: group: action: {
+  oneshot = name: action: {
     Type = "oneshot";
     RemainAfterExit = true;
-    ExecStart = "${program name group} ${action}";
+    ExecStart = command name action;
   };
 
   # A boot runs no pre-switch checks. Without its replica, the node is not eligible, and the status shows that.
@@ -111,7 +115,7 @@ let
       requiredBy =
         map (volume: "hotspare-replicate@${volume}.service") (lib.attrNames group.volumes)
         ++ lib.optional (group.volumes == { }) (roleUnit name "cluster-lease" "service")
-        ++ lib.optional (statefulGroups ? ${name}) "hotspare-supersede-${name}.service"
+        ++ lib.optional (preparedGroups ? ${name}) "hotspare-supersede-${name}.service"
         ++ [ "hotspare-record-locations.service" ];
       after = [
         "local-fs.target"
@@ -127,11 +131,11 @@ let
         IgnoreOnIsolate = true;
         StartLimitIntervalSec = 0;
       };
-      serviceConfig = oneshot name group "admit";
+      serviceConfig = oneshot name "admit";
     };
 
   services =
-    name: group:
+    name: _:
     let
       inherit (groups.${name}) binds derived root;
       gate = roleUnit name "cluster-lease" "service";
@@ -168,16 +172,24 @@ let
           ];
           OnFailure = "hotspare-giveup@${name}:hotspare-state-${name}.service.service";
         };
-        serviceConfig = oneshot name group "prepare" // {
+        serviceConfig = oneshot name "prepare" // {
           Slice = "cluster-${name}.slice";
         };
       })
       (lib.nameValuePair "hotspare-supersede-${name}" {
         description = "Record which local directories the volume of group ${name} replaces";
         wantedBy = [ "multi-user.target" ];
-        serviceConfig = oneshot name group "supersede";
+        serviceConfig = oneshot name "supersede";
       })
     ];
+
+  # The generator's unit runs before every start of a member. search-path.nix gives it a PATH.
+  startCheck =
+    name:
+    lib.nameValuePair "hotspare-mounts@${name}" {
+      overrideStrategy = "asDropin";
+      serviceConfig.ExecStart = command name "start";
+    };
 
   # Without its group, a service can write to the local directories again, so they are no longer superseded.
   forget = {
@@ -249,9 +261,15 @@ in
 {
   config = lib.mkIf cfg.enable (
     lib.mkMerge [
-      { systemd.services = lib.mapAttrs' admission checkedGroups; }
       {
-        systemd.services = lib.listToAttrs (concatAttrs services statefulGroups) // {
+        environment.etc = lib.mapAttrs' (
+          name: source: lib.nameValuePair "hotspare/state/${name}.json" { inherit source; }
+        ) specs;
+        systemd.services =
+          lib.mapAttrs' admission checkedGroups // lib.listToAttrs (map startCheck guardedGroups);
+      }
+      {
+        systemd.services = lib.listToAttrs (concatAttrs services preparedGroups) // {
           hotspare-forget-groups = forget;
         };
         systemd.tmpfiles.settings."00-hotspare-homes" = lib.listToAttrs (map homeRule usersWithHome);
@@ -261,11 +279,13 @@ in
             "${createHomes}";
       }
       (lib.optionalAttrs (options.system ? preSwitchChecks) {
-        system.preSwitchChecks.hotspare-former-groups = ''${checkFormerGroups} "''${2-}"'';
+        system.preSwitchChecks = lib.optionalAttrs (!converges) {
+          hotspare-former-groups = ''${checkFormerGroups} "''${2-}"'';
+        };
       })
       (lib.optionalAttrs (options.system ? preSwitchChecks) {
         system.preSwitchChecks = lib.mapAttrs' (
-          name: group: lib.nameValuePair "hotspare-state-${name}" ''${program name group} check "''${2-}"''
+          name: _: lib.nameValuePair "hotspare-state-${name}" ''${command name "check"} "''${2-}"''
         ) checkedGroups;
       })
     ]

@@ -42,6 +42,10 @@ rec {
   checkedGroups = lib.optionalAttrs (
     cfg.enable && lib.any (group: mountPointsOf group != [ ]) (lib.attrValues localGroups)
   ) (lib.filterAttrs (_: group: group.modules ++ group.services != [ ]) localGroups);
+  # The names of the groups whose state volume has a manifest.
+  guardedGroups = lib.optionals converges (
+    lib.filter (name: cfg.groups.${name}.stateVolume != null) (lib.attrNames checkedGroups)
+  );
   hasData = group: group.replica != null || mountPointsOf group != [ ];
 
   volumes = lib.concatLists (

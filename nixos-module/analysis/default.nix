@@ -12,6 +12,7 @@ let
     closure
     concatAttrs
     intersect
+    isWithin
     isWithinAny
     normalize
     sortedSet
@@ -50,6 +51,15 @@ let
       inventory
       lib
       settings
+      ;
+  };
+  findVersions = import ./versions.nix {
+    inherit
+      config
+      exceptions
+      inventory
+      lib
+      membership
       ;
   };
   inherit (lib) concatMap filter;
@@ -126,6 +136,30 @@ let
       writable = offStorage found.writable;
     };
 
+  # The services of each module among `members`, with the state directories that they use.
+  claimsOf =
+    group: members:
+    let
+      ofModule = _: services: {
+        inherit services;
+        paths =
+          (state.find {
+            members = membership.find {
+              names = services;
+              outside = lib.subtractLists services (members.units ++ inventory.concrete);
+            };
+            added = [ ];
+            excluded = [ ];
+          }).directories;
+      };
+      ofEntry = entry: paths: {
+        services = intersect members.services (membership.ownUnits entry);
+        paths = map normalize paths;
+      };
+    in
+    lib.mapAttrsToList ofModule (builtins.groupBy inventory.nameFor members.services)
+    ++ lib.mapAttrsToList ofEntry group.state;
+
   groups = lib.mapAttrs (name: group: rec {
     # What `modules` adds to the group, and what the group should contain if `services` is considered too.
     derived = analyse name group group.modules;
@@ -134,6 +168,20 @@ let
     root = group.volumes.${toString group.stateVolume}.mount.path or null;
     binds = lib.optionalAttrs (group.modules != [ ] && topology.localGroups ? ${name} && root != null) (
       lib.genAttrs derived.unmounted (path: lib.removeSuffix "/" (toString root) + path)
+    );
+    claims = claimsOf group expected.members;
+    # The services that are known to use each state directory.
+    users = lib.genAttrs expected.directories (
+      directory:
+      sortedSet (
+        concatMap (claim: lib.optionals (lib.any (isWithin directory) claim.paths) claim.services) claims
+      )
+    );
+    versions = lib.optionalAttrs (topology.converges && topology.hasData group) (
+      findVersions group {
+        inherit claims;
+        inherit (expected) directories;
+      }
     );
     # The units that create a replicated database's declared databases and accounts.
     setupUnits =

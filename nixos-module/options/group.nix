@@ -94,6 +94,17 @@ in
     exclude = example [ "nginx" "/var/lib/redis-immich" ] (
       listOf types.str "Modules, units and directories that each node keeps for itself. They are neither derived from {option}`modules` nor reported in warnings. `option:NAME` accepts an option that contains the host name."
     );
+    dataVersions =
+      example
+        {
+          immich = "2.1";
+          "backup.service" = null;
+        }
+        (
+          attrsOf (types.nullOr types.str) ''
+            Versions of the group's services, by module or unit. With {option}`services.hotspare.defaults`, a node does not start a service on data that a later version has used.
+            The version of a service with state is derived from its package or its container's tag. An entry overrides it, and `null` exempts the service.''
+        );
     stateVolume =
       optional types.str "Volume that holds the state of {option}`modules`. It is mounted on {file}`/srv/hotspare/NAME` by default."
       // {

@@ -104,7 +104,7 @@ in
         (dependents ++ [ "systemd-tmpfiles-setup.service" ])
         true
       ]
-      [ unit.requiredBy unit.before (lib.hasInfix "hotspare-verify" unit.serviceConfig.ExecStartPre) ];
+      [ unit.requiredBy unit.before (lib.hasInfix "verify-locations" unit.serviceConfig.ExecStartPre) ];
   "an import waits for the file systems of the originals" =
     expect [ "/data" "/var/lib" "/var/lib/private" ]
       (withGroup { state.notes = [ "/data/files" ]; } { })

@@ -56,6 +56,7 @@ in
       configWith = withVolumeExample;
     }
     // import ./analysis.nix { inherit evaluate lib; }
+    // import ./converge.nix { inherit evaluate lib; }
     // import ./per-host.nix { inherit evaluate lib; }
     // import ./placement.nix { inherit evaluate lib; };
   options = lib.filter (option: !(option.internal or false)) (
