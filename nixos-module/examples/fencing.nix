@@ -4,6 +4,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -62,7 +63,6 @@
         "alpha"
         "beta"
       ];
-      onHang = "failover";
       services = [ "nginx.service" ];
       addresses = [
         {

@@ -4,6 +4,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -47,8 +48,6 @@
       ];
       outageBudget = "2s";
       failback = "manual";
-      onHang = "failover";
-      onQuorumLoss = "suspend";
       services = [ "nginx.service" ];
       probes = [
         {

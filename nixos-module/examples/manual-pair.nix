@@ -3,6 +3,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -21,7 +22,6 @@
         "alpha"
         "beta"
       ];
-      onHang = "failover";
       services = [ "nginx.service" ];
       addresses = [
         {

@@ -3,6 +3,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -46,8 +47,6 @@
       ];
       outageBudget = "2s";
       failback = "manual";
-      onHang = "failover";
-      onQuorumLoss = "suspend";
       services = [ "nginx.service" ];
       probes = [
         {

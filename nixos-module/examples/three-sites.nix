@@ -2,6 +2,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -33,8 +34,6 @@
           lagBytes = "256MiB";
         };
       };
-      onHang = "failover";
-      onQuorumLoss = "suspend";
       services = [ "shop.service" ];
       addresses = [
         {

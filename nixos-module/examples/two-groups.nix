@@ -3,6 +3,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "pair";
     nodes = {
@@ -25,8 +26,6 @@
           "alpha"
           "beta"
         ];
-        onHang = "failover";
-        onQuorumLoss = "suspend";
         services = [ "nginx.service" ];
         addresses = [
           {
@@ -41,8 +40,6 @@
           "beta"
           "alpha"
         ];
-        onHang = "failover";
-        onQuorumLoss = "suspend";
         services = [ "postgresql@17-main.service" ];
         standbyServices = [ "pg-archive.timer" ];
         addresses = [

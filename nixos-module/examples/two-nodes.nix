@@ -17,6 +17,7 @@ in
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -37,7 +38,6 @@ in
         "beta"
       ];
       outageBudget = "36s";
-      onHang = "failover";
       services = [ "nginx.service" ];
       addresses = [
         {

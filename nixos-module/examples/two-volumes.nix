@@ -2,6 +2,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -37,8 +38,6 @@
           fsType = "xfs";
         };
       };
-      onHang = "failover";
-      onQuorumLoss = "suspend";
       services = [ "database.service" ]; # starts after mounting
       addresses = [
         {

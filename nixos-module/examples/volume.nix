@@ -2,6 +2,7 @@
 {
   services.hotspare = {
     enable = true;
+    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {
@@ -29,8 +30,6 @@
         mount.path = "/srv/data";
         create = true; # only if the device is blank
       };
-      onHang = "failover";
-      onQuorumLoss = "suspend";
       services = [ "shop.service" ]; # starts after mounting
       addresses = [
         {

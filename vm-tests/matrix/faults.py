@@ -21,6 +21,10 @@ from .workload import CANDIDATES, VOTERS
 CLIENT_NETWORK = 1
 VOTER_STATE = "/var/lib/hotspare-arbiter"
 
+# The workloads whose groups cannot be frozen.
+NEVER_SUSPENDED = {"docker-compose", "libvirt", "lvs", "nfs", "ocf", "ocfs2", "provider-address", "quorum-disk-shared", "timer", "wireguard"}
+NEVER_SUSPENDED |= {f"{database}-replication" for database in ("mariadb", "postgresql", "valkey")}
+
 
 def switchover(trial: Trial) -> None:
     trial.switch_over()
@@ -87,7 +91,7 @@ def hiccup(trial: Trial) -> Iterator[Node]:
     since = time.monotonic()
     trial.wait_protected(since + trial.testbed.outage_budget)
     trial.record_outage(trial.started)
-    if "on-quorum-loss" in trial.testbed.guide.example.read_text() and primary.succeed(invocation) != before:
+    if trial.testbed.guide.example.stem not in NEVER_SUSPENDED and primary.succeed(invocation) != before:
         raise Violation(Rule.STABLE, f"the group was restarted on {primary.name}")
 
 

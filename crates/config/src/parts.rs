@@ -37,7 +37,8 @@ impl BindMount {
 }
 
 impl Address {
-    fn part(&self) -> String {
+    #[must_use]
+    pub fn part(&self) -> String {
         format!("address {}", self.net.ip())
     }
 }

@@ -256,7 +256,7 @@ mod tests {
             ("first=\"alpha\"", "first=\"witness\"", "is not a candidate"),
             ("first=\"alpha\"", "mode=\"fast\"", "invalid value"),
             (
-                " \"beta\"\n    on-hang \"failover\"\n    replica",
+                " \"beta\"\n    replica",
                 "\n    replica mode=\"strict\"",
                 "would never commit",
             ),

@@ -16,6 +16,7 @@ use hotspare_ipc::deployment::{self, Deployed};
 use hotspare_ipc::gate_files::file;
 use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
 use hotspare_node::control;
+use hotspare_node::units::is_running;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
 use hotspare_state::{Manifest, Spec};
@@ -138,10 +139,8 @@ impl Monitor {
             return Plan::result(name).map(|()| unchanged);
         }
         // An earlier instance of this service may have started a step.
-        if is_switching()
-            || file(name, "plan").exists()
-                && hotspare_node::units::is_running(&crate::step::unit(name))
-        {
+        let has_step = file(name, "plan").exists() && is_running(&crate::step::unit(name));
+        if has_step || is_switching() || is_running("hotspare-reconcile.service") {
             return Ok(unchanged);
         }
 

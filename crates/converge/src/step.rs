@@ -19,6 +19,7 @@ use hotspare_state::Spec;
 use hotspare_units::membership::{self, MemberKind};
 use hotspare_units::names::UnitNames;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::process::Child;
 use std::time::Duration;
@@ -289,7 +290,11 @@ impl Step {
             .filter(|unit| !unit.ends_with(".mount") && !transition.renumbered.contains(unit))
             .chain(&transition.stops)
             .filter(|unit| is_running(unit));
-        systemctl::run_all("stop", &Vec::from_iter(stops))?;
+        let stops = BTreeSet::from_iter(stops.map(String::as_str));
+        // systemd forgets a unit without a file as soon as it has stopped with another one.
+        if !stops.is_empty() {
+            systemctl::run_if_present("stop", &Vec::from_iter(stops))?;
+        }
 
         // `vip-claim` does not handle this signal, so it leaves the addresses to the process that replaces it.
         for unit in &transition.renumbered {

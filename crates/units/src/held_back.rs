@@ -101,3 +101,43 @@ pub fn render(running: &Group, wanted: &Group) -> Files {
     };
     units.cloned().chain(engines).map(block).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::MemberKind;
+    use hotspare_config::Config;
+
+    const VOLUME: &str = "volume v { backing \"/v.img\"; create; mount \"/srv/v\" type=ext4;";
+    const BIND: &str = "bind \"/srv/v/b\" \"/var/lib/b\"";
+
+    fn group(lines: &str) -> Group {
+        let head = include_str!("../../../kdl-examples/three-node.kdl");
+        let text = format!("{head}\ngroup g {{ candidates alpha beta; unit a.service; {lines} }}");
+        Config::parse("", &text).unwrap().groups.pop().unwrap()
+    }
+
+    #[test]
+    fn only_new_storage_holds_additions_back_at_a_start() {
+        let members = Members::from([("helper.service".into(), MemberKind::Auxiliary)]);
+        let held_back = |lines: &str, established: &Group| {
+            Vec::from_iter(at_start(&group(lines), &members, &established.parts()))
+        };
+        let (plain, with_volume) = (group(""), group(&format!("{VOLUME} }}")));
+        let with_bind = format!("unit b.service; {VOLUME} {BIND} }}");
+
+        assert_eq!(held_back("unit b.service", &plain), [""; 0]);
+        assert_eq!(held_back(&with_bind, &group(&with_bind)), [""; 0]);
+        assert_eq!(
+            held_back(&with_bind, &with_volume),
+            ["b.service", "bind /var/lib/b", "helper.service"]
+        );
+        assert_eq!(
+            held_back(&with_bind, &plain),
+            ["b.service", "bind /var/lib/b", "helper.service", "volume v"]
+        );
+
+        let private = with_bind.replace("/var/lib/b", "/var/lib/private/b");
+        assert_eq!(held_back(&private, &group(&with_bind)), [""; 0]);
+    }
+}

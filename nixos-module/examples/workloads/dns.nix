@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "dns";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "bind.service" ];
     probes = [ { tcp = "127.0.0.1:53"; } ];
     addresses = [

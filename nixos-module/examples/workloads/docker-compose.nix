@@ -8,8 +8,6 @@ in
 
   services.hotspare.cluster = "docker-compose";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [ "app.service" ];
     probes = [ { http = "http://127.0.0.1:8080/"; } ];
     addresses = [

@@ -8,7 +8,6 @@ in
 
   services.hotspare.cluster = "haproxy";
   services.hotspare.groups.default = {
-    onQuorumLoss = "suspend";
     checks = [
       {
         http = "http://127.0.0.1/haproxy-alive";

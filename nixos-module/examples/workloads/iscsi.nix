@@ -5,9 +5,6 @@
 
   services.hotspare.cluster = "iscsi";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "tgtd.service" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "kea";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "kea-dhcp4-server.service" ];
     addressOrder = "first";
     probes = [

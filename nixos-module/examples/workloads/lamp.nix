@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "lamp";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     modules = [
       "mysql"
       "httpd"

@@ -32,8 +32,6 @@ in
 
   services.hotspare.cluster = "libvirt";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [ "guest.service" ];
     exclude = [
       "libvirtd.service"

@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "lvm-on-luks";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "nginx.service" ];
     volumes.data = {
       backing = "/dev/vdb";

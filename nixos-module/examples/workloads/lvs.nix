@@ -5,8 +5,6 @@
 
   services.hotspare.cluster = "lvs";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [ "lvs.service" ];
     uplinks =
       map

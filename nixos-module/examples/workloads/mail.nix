@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "mail";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     modules = [
       "dovecot2"
       "postfix"

@@ -5,7 +5,6 @@
 
   services.hotspare.cluster = "mariadb";
   services.hotspare.groups.default = {
-    onHang = "failover";
     replica = {
       service = "mysql.service";
       adapter = "mariadb";

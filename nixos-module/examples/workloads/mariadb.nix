@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "mariadb";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "mysql.service" ];
     volumes.data = {
       backing = "/dev/vdb";

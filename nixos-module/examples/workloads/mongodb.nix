@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "mongodb";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "mongodb.service" ];
     volumes.data = {
       backing = "/dev/vdb";

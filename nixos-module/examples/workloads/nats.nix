@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "nats";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "nats.service" ];
     probes = [ { tcp = "127.0.0.1:4222"; } ];
     volumes.data = {

@@ -8,8 +8,6 @@ in
 
   services.hotspare.cluster = "nfs";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [
       "rpc-statd.service"
       "nfsdcld.service"

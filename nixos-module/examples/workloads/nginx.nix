@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "nginx";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "nginx.service" ];
     probes = [ { http = "http://127.0.0.1:8081/"; } ];
     addresses = [

@@ -19,8 +19,6 @@ in
 
   services.hotspare.cluster = "ocf-files";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [ "ocf-files.service" ];
     probes = [
       {

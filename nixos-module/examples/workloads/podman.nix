@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "podman";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "podman-app.service" ];
     probes = [ { http = "http://127.0.0.1:8080/"; } ];
     addresses = [

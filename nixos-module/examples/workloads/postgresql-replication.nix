@@ -5,7 +5,6 @@
 
   services.hotspare.cluster = "postgresql";
   services.hotspare.groups.default = {
-    onHang = "failover";
     replica = {
       service = "postgresql.service";
       adapter = "postgresql";

@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "postgresql";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "postgresql.target" ];
     volumes.data = {
       backing = "/dev/vdb";

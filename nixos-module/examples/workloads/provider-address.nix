@@ -13,8 +13,6 @@ in
 
   services.hotspare.cluster = "nginx";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [ "nginx.service" ];
     addresses = [
       {

@@ -21,8 +21,6 @@
         "beta"
       ];
       outageBudget = "10s";
-      onHang = "failover";
-      footprint = "enforce";
       services = [ "nginx.service" ];
       shared = [
         {

@@ -21,9 +21,6 @@
         "beta"
       ];
       outageBudget = "10s";
-      onHang = "failover";
-      onQuorumLoss = "suspend";
-      footprint = "enforce";
       services = [ "nginx.service" ];
       probes = [ { http = "http://127.0.0.1:8081/"; } ];
       addresses = [

@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "rabbitmq";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     modules = [ "rabbitmq" ];
     exclude = [ "epmd" ]; # the port mapper has no state
     hostName = "alpha";

@@ -7,7 +7,6 @@ in
   imports = [ ./common.nix ];
 
   services.hotspare.cluster = "router";
-  services.hotspare.groups.default.onQuorumLoss = "suspend";
   services.hotspare.groups.default.addresses = [
     {
       address = "192.0.2.100/24";

@@ -8,9 +8,6 @@ in
 
   services.hotspare.cluster = "samba";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    onQuorumLoss = "suspend";
-    footprint = "enforce";
     services = [ "samba.target" ];
     exclude = [ "/var/lib/samba" ]; # "private dir" keeps the accounts on the volume
     volumes.data = {

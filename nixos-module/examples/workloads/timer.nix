@@ -5,8 +5,6 @@
 
   services.hotspare.cluster = "timer";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [
       "poll.timer"
       "report.timer"

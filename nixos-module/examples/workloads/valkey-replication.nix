@@ -5,7 +5,6 @@
 
   services.hotspare.cluster = "valkey";
   services.hotspare.groups.default = {
-    onHang = "failover";
     replica = {
       service = "redis-shop.service";
       adapter = "valkey";

@@ -8,8 +8,6 @@ in
 
   services.hotspare.cluster = "wireguard";
   services.hotspare.groups.default = {
-    onHang = "failover";
-    footprint = "enforce";
     services = [ "wg-quick-wg0.service" ];
     probes = [
       {

@@ -1,6 +1,6 @@
 # On NixOS, a blank disk becomes a new volume only when every other candidate has reported that it has no data.
 # lab-slow: yes
-from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
+from fixtures.nixos_steps import LONG_LEASE, WITHOUT_DEFAULTS, switch_command, wait_until_healthy
 
 DISK = "/var/lib/data.img"
 SIZE = 16 << 20
@@ -9,7 +9,7 @@ MORE = '{ services.hotspare.groups.default.volumes.more = { backing = "/var/lib/
 nodes = (witness, alpha, beta)
 
 keys = testbed.generate_keys()
-systems, extended = (testbed.store.build_documented_flake(keys, [LONG_LEASE, VOLUME, module]) for module in ("{ }", MORE))
+systems, extended = (testbed.store.build_documented_flake(keys, [LONG_LEASE, WITHOUT_DEFAULTS, VOLUME, module]) for module in ("{ }", MORE))
 testbed.install(systems)
 for name in ("alpha", "beta"):
     disk = testbed.machines[name].root / DISK.lstrip("/")

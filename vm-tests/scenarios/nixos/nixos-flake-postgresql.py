@@ -67,7 +67,6 @@ with subtest("a blank replacement disk in the first candidate is resynced, not f
     disk = testbed.machines["alpha"].disks[1]
     disk.write_bytes(bytes(disk.stat().st_size))
     alpha.start()
-    alpha.wait_for_unit("hotspare-create-data.service")
     wait_until_healthy(beta)
     beta.succeed("hotspare switchover")
     assert_no_row_is_lost(alpha)

@@ -2,7 +2,7 @@
 # lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
 # lab-slow: yes
 from data_site import FILES
-from fixtures.nixos_steps import LONG_LEASE, switch_command, switch_without_failover, wait_until_healthy
+from fixtures.nixos_steps import LONG_LEASE, WITHOUT_DEFAULTS, switch_command, switch_without_failover, wait_until_healthy
 from machines.nixos_store import REPO
 
 GROUP = """{ config, lib, ... }: {
@@ -27,7 +27,7 @@ keys = testbed.generate_keys()
 (testbed.store.work / "flake").mkdir()
 (testbed.store.work / "flake/notes.nix").write_text((REPO / "tests/nixos/notes.nix").read_text())
 plain, undecided, first, changed, grown, emptied = (
-    testbed.store.build_documented_flake(keys, [LONG_LEASE, GROUP, module])
+    testbed.store.build_documented_flake(keys, [LONG_LEASE, WITHOUT_DEFAULTS, GROUP, module])
     for module in (WITHOUT_HOTSPARE, "{ }", IMPORT, CHANGED_SETUP, MORE_STATE, WITHOUT_MODULES)
 )
 testbed.install(plain)

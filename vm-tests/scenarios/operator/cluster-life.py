@@ -32,7 +32,7 @@ start_site((alpha, beta), client, (witness, cloud, delta, echo), "Host witness\n
 with subtest("setup with a witness beyond NAT"):
     alpha.succeed(as_admin("hotspare setup alpha beta witness --address 192.0.2.100/24 --unit nginx.service"), timeout=180)
     edit(alpha, 'outage-budget "8s"')
-    alpha.succeed(f"sed -i -E '/^ *(on-hang|on-quorum-loss|footprint) /d' {FILE}")  # the older release cannot parse these
+    alpha.succeed(f"sed -i -E '/^defaults /d' {FILE}")  # the older release cannot parse it
     admin("push")
 
 with subtest(f"both candidates run {RELEASE}, which cannot set up this network but works with a newer witness"):

@@ -333,3 +333,45 @@ impl GroupDriver {
         Some(Reason::new(Cause::ResourceInUse, text))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_core::{Epoch, Incarnation, LeaseRecord};
+    use std::time::Duration;
+
+    const LEASE: Duration = Duration::from_secs(2);
+
+    fn granted_now() -> LeaseTerm {
+        let incarnation = Incarnation { boot: 1, nonce: 1 };
+        LeaseTerm {
+            value: LeaseRecord::lease_term(Epoch(1), NodeId(1), incarnation),
+            sent: clock::now(),
+            lease: LEASE,
+            held: true,
+            may_suspend: false,
+        }
+    }
+
+    #[test]
+    fn an_extension_needs_a_later_grant_and_a_refusal_leaves_the_lease_as_it_was() {
+        let text = include_str!("../../../../kdl-examples/three-node.kdl");
+        let mut group = Config::parse("", text).unwrap().groups.remove(0);
+        group.name = "extension-test".into();
+        let mut coverage = Coverage::new(&group, &[]);
+        let added = ResourceSet::from([ResourceId::from_name("new.service")]);
+
+        let earlier = granted_now();
+        assert!(!coverage.extend(&added, &earlier, clock::now()));
+        assert!(added.is_subset(coverage.current()));
+
+        let conflict = ResourceMessage::Reserved(*added.first().unwrap());
+        coverage.on_message(NodeId(2), conflict);
+        assert!(!coverage.extend(&added, &granted_now(), clock::now()));
+        assert_eq!(*coverage.current(), group.resources());
+
+        let later = clock::now().plus(LEASE * 2);
+        assert!(!coverage.extend(&added, &earlier, later));
+        assert!(coverage.extend(&added, &granted_now(), later));
+    }
+}

@@ -5,8 +5,8 @@ use crate::decision::{Situation, Wait};
 use crate::report::Progress;
 use crate::step::Plan;
 use crate::{Active, directories, gate, transition, volumes};
-use hotspare_config::Group;
 use hotspare_config::parts::{Parts, can_wait};
+use hotspare_config::{Address, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_ipc::{ControlRequest, GroupStatus, Role};
@@ -53,7 +53,16 @@ impl Monitor {
 
         let obstacle = check_volumes(round, &situation).err();
         let admitted = decision.as_ref().ok().filter(|_| obstacle.is_none());
-        let held_back = &situation.additions - admitted.unwrap_or(&Parts::new());
+        let mut held_back = &situation.additions - admitted.unwrap_or(&Parts::new());
+        // A removal does not wait, so neither does an address that replaces another.
+        let addresses = Parts::from_iter(group.addresses.iter().map(Address::part));
+        if running
+            .addresses
+            .iter()
+            .any(|it| !addresses.contains(&it.part()))
+        {
+            held_back = &held_back - &addresses;
+        }
         let after = group.without(&held_back);
         let is_due = active::needs_restart(&running, &after) || generated.held_back != held_back;
         if status.paused && (is_due || decision.is_err()) {

@@ -2,10 +2,19 @@
 
 use crate::group::GroupState;
 use crate::verdict::Diagnosis;
+use hotspare_core::eligibility::Cause;
 use hotspare_ipc::reachability::AddressReachability;
 use hotspare_ui::format::span;
 
 pub fn assess(state: &GroupState) -> Vec<Diagnosis> {
+    // During a deployment, the others can still check an address that the primary has dropped.
+    let mut reasons = state
+        .candidates
+        .iter()
+        .flat_map(|it| it.reasons.iter().flatten());
+    if state.group.converges && reasons.any(|it| it.cause == Cause::ConfigDiffers) {
+        return Vec::new();
+    }
     outage(state).into_iter().chain(warnings(state)).collect()
 }
 
