@@ -26,6 +26,8 @@ mod manifest;
 mod prepare;
 mod spec;
 mod superseded;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod version;
 

@@ -67,7 +67,7 @@ pub fn behind(spec: &Spec, host: &dyn Host, manifest: &Manifest) -> Option<Strin
         return None;
     }
     let or_confirm = if was_last_primary {
-        ", or confirm the rollback with nixos-rebuild switch"
+        ", or switch to this generation to roll back"
     } else {
         " to this node"
     };

@@ -1,0 +1,295 @@
+//! The checks before a switch and at boot, without `defaults`.
+
+use super::*;
+use std::os::unix::fs::MetadataExt;
+
+#[test]
+fn a_boot_hides_no_data_unless_import_from_decides_or_the_switch_has_passed() {
+    let node = Node::new();
+    let other = Spec {
+        file: "other".into(),
+        ..node.spec("new")
+    };
+    node.accepts("switch", &other);
+    for action in ["switch", "admit"] {
+        node.refuses(action, &node.spec("old"), "would hide");
+        node.refuses(action, &node.spec("old"), "--act unprotect");
+    }
+    node.accepts("admit", &node.importing("old", "beta"));
+    for action in ["boot", "dry-activate"] {
+        node.accepts(action, &node.spec("new"));
+        node.refuses("admit", &node.spec("old"), "stays offline");
+    }
+    node.accepts("switch", &node.spec("new"));
+    node.accepts("admit", &node.spec("old"));
+}
+
+#[test]
+fn a_boot_checks_a_new_explicit_mount_and_refuses_one_on_a_late_disk() {
+    let node = Node::new();
+    let spec = node.explicit("old");
+    node.refuses("boot", &spec, "new mount would hide");
+    node.activate(&group("data", &mount(&node.at("old"))));
+    node.refuses("admit", &spec, "new mount would hide");
+    node.write(
+        "host/etc/fstab",
+        &format!("/dev/vda / ext4 rw\n/dev/vdc {} ext4 nofail\n", node.at("")),
+    );
+    node.refuses("admit", &spec, "is not mounted yet");
+    node.record(&group("data", &mount(&node.at("old"))), &[]);
+    node.accepts("admit", &spec);
+}
+
+#[test]
+fn the_copies_of_tmpfiles_rules_are_not_data_until_they_change() {
+    let node = Node::new();
+    let files = ["acl", "upload/index"];
+    for name in files {
+        node.write(&format!("package/{name}"), "default");
+        node.write(&format!("installed/{name}"), "default");
+    }
+    let copy = |name| {
+        (
+            node.at(&format!("installed/{name}")),
+            node.at(&format!("package/{name}")),
+        )
+    };
+    let spec = Spec {
+        tmpfiles_copies: vec![copy("acl"), copy("upload")],
+        ..node.spec("installed")
+    };
+    for action in ["boot", "admit"] {
+        node.accepts(action, &spec);
+        for name in files.map(|name| format!("installed/{name}")) {
+            node.write(&name, "changed");
+            node.refuses(action, &spec, "would hide");
+            node.write(&name, "default");
+        }
+        for name in ["installed/page", "installed/upload/photo"] {
+            node.write(name, "data");
+            node.refuses(action, &spec, "would hide");
+            node.remove(name);
+        }
+    }
+}
+
+#[test]
+fn without_a_state_volume_hidden_data_and_another_id_are_refused() {
+    let node = Node::new();
+    let shared = |directory| Spec {
+        root: String::new(),
+        volume: String::new(),
+        ..node.explicit(directory)
+    };
+    let spec = Spec {
+        uids: [("root".into(), 31000)].into(),
+        ..shared("old")
+    };
+    node.refuses("boot", &spec, "new mount would hide");
+    let advice = format!(
+        "usermod -u 31000 root; chown -hR --from=0 31000 {}",
+        node.at("old")
+    );
+    node.refuses("boot", &spec, &advice);
+    node.accepts("boot", &shared("new"));
+}
+
+#[test]
+fn an_id_is_not_given_to_a_second_account() {
+    let node = Node::new();
+    let spec = Spec {
+        gids: [("app".into(), 0)].into(),
+        ..node.spec("new")
+    };
+    node.refuses(
+        "boot",
+        &spec,
+        "the ID 0 of app belongs to root in /etc/group",
+    );
+}
+
+#[test]
+fn the_files_of_a_disabled_service_keep_their_owner() {
+    let node = Node::new();
+    let owner = fs::metadata(node.at("old/file")).unwrap();
+    for (kind, former, prefix) in [("uid", owner.uid(), ""), ("gid", owner.gid(), ":")] {
+        let with_account = |mut spec: Spec| {
+            let ids = if kind == "uid" {
+                &mut spec.uids
+            } else {
+                &mut spec.gids
+            };
+            ids.insert("removed".into(), 31000);
+            spec
+        };
+        let map = format!("host/var/lib/nixos/{kind}-map");
+        node.write(&map, &format!(r#"{{"a-removed":7,"removed":{former}}}"#));
+        let spec = with_account(node.importing("old", "alpha"));
+        node.refuses("boot", &spec, &format!(".removed.{kind} = {former};"));
+        node.refuses(
+            "boot",
+            &spec,
+            &format!("run: chown -hR --from={prefix}{former} {prefix}31000 "),
+        );
+        node.accepts("boot", &with_account(node.spec("new")));
+        node.write(&map, r#"{"removed":31001}"#);
+        node.accepts("boot", &spec);
+    }
+}
+
+#[test]
+fn a_primary_does_not_take_another_file_system_for_a_new_mount() {
+    let mut node = Node::new();
+    node.mount("old", OTHER_DEVICE);
+    node.set_state("nixos-modules-default.target", "active");
+    node.refuses("switch", &node.spec("old"), "another file system");
+    node.refuses("switch", &node.explicit("old"), "already a mount point");
+    node.activate(&node.group_with(&["old"]));
+    node.accepts("switch", &node.spec("old"));
+    node.accepts("switch", &node.explicit("old"));
+}
+
+#[test]
+fn a_configuration_of_a_later_release_still_names_its_mounts() {
+    let node = Node::new();
+    let text = format!("future\n{}", mount(&node.at("old")));
+    node.write("host/etc/hotspare/cluster.kdl", &text);
+    node.accepts("switch", &node.explicit("old"));
+}
+
+#[test]
+fn a_primary_whose_services_are_still_starting_counts_as_running() {
+    let mut node = Node::new();
+    node.mount("old", VOLUME_DEVICE);
+    node.activate(&node.group_with(&["old"]));
+    node.refuses("switch", &node.spec("old"), "another file system");
+    node.accepts("switch", &node.spec("new"));
+    node.set_state("hotspare-state-default.service", "activating");
+    node.accepts("switch", &node.spec("old"));
+    node.refuses("switch", &node.spec("new"), "hotspare out");
+    node.accepts("boot", &node.spec("new"));
+
+    node.accepts("supersede", &node.spec("old"));
+    let emptied = Spec {
+        directories: Vec::new(),
+        ..node.spec("old")
+    };
+    node.refuses("switch", &emptied, "cannot add or remove");
+}
+
+#[test]
+fn a_node_that_becomes_a_candidate_does_not_hide_its_data() {
+    let node = Node::new();
+    node.activate(&group("data", &mount(&node.at("old"))).replace("alpha", "beta"));
+    node.refuses("boot", &node.explicit("old"), "new mount would hide");
+    node.accepts(
+        "boot",
+        &Spec {
+            host: "beta".into(),
+            ..node.explicit("old")
+        },
+    );
+}
+
+#[test]
+fn a_link_that_leads_out_of_the_state_is_not_imported() {
+    let node = Node::new();
+    let mut spec = node.importing("old", "alpha");
+    node.link("old/inside", "file");
+    node.link("old/media", "../disk");
+    for action in ["boot", "prepare"] {
+        node.refuses(action, &spec, &format!("leads to {},", node.at("disk")));
+    }
+    node.accepts("boot", &node.importing("old", "beta"));
+    spec.link_targets = vec![node.at("disk"), "/run".into()];
+    node.accepts("boot", &spec);
+
+    let detour = node.at("detour");
+    node.link("detour", "old/file");
+    for (target, destination) in [
+        (&*detour, &*detour),
+        ("../detour", &detour),
+        ("/run/media/disk", "/run/media/disk"),
+    ] {
+        node.remove("old/media");
+        node.link("old/media", target);
+        node.refuses("prepare", &spec, &format!("leads to {destination},"));
+    }
+}
+
+#[test]
+fn a_boot_checks_the_destination_of_a_link_without_accessing_it() {
+    let node = Node::new();
+    node.mkdir("nas");
+    node.link("nas/films", "../disk");
+    node.link("old/media", "../nas/films");
+    let mut spec = node.importing("old", "alpha");
+    node.refuses(
+        "admit",
+        &spec,
+        &format!("leads to {},", node.at("nas/films")),
+    );
+    spec.link_targets = vec![node.at("nas")];
+    node.accepts("admit", &spec);
+    for action in ["boot", "prepare"] {
+        node.refuses(action, &spec, &format!("leads to {},", node.at("disk")));
+    }
+}
+
+#[test]
+fn a_link_to_the_root_of_a_container_counts_but_not_one_inside_it() {
+    let node = Node::new();
+    for root in [
+        "machines/shop",
+        "docker/overlay2/1/diff",
+        "containers/snapshots/7/fs",
+    ] {
+        node.mkdir(&format!("var/lib/{root}"));
+        node.link(&format!("var/lib/{root}/data"), "/srv/inside");
+    }
+    node.link("var/lib/machines/wiki", "/srv/wiki");
+    let refusal = node.run("boot", &node.spec("var/lib"));
+    assert_contains(&refusal, "leads to /srv/wiki,");
+    assert!(!refusal.contains("inside"), "{refusal}");
+}
+
+#[test]
+fn local_data_counts_again_after_a_rollback_to_a_release_that_keeps_the_records() {
+    let node = Node::new();
+    let spec = node.spec("old");
+    node.accepts("supersede", &spec);
+    node.activate(&node.group_with(&["old"]));
+    node.accepts("boot", &spec);
+    node.activate("");
+    node.refuses("boot", &spec, "move this directory away");
+}
+
+#[test]
+fn the_advice_for_a_linked_directory_does_not_rely_on_a_link_that_other_nodes_lack() {
+    let node = Node::new();
+    node.link("linked", "old");
+    let refusal = node.run("boot", &node.spec("linked"));
+    assert_contains(&refusal, &format!("use {}", node.at("old")));
+    assert!(!refusal.contains("exclude"), "{refusal}");
+    node.refuses("boot", &node.spec("old/file"), "exclude");
+}
+
+#[test]
+fn a_directory_is_replaced_with_its_parent_only_if_nothing_has_to_be_imported() {
+    let node = Node::new();
+    let spec = node.spec("media");
+    node.write("media/films/original", "data");
+    node.accepts("supersede", &node.spec("media/films"));
+    node.activate(&node.group_with(&["media"]));
+    node.accepts("admit", &spec);
+    node.refuses("boot", &spec, "would hide");
+    node.activate(&node.group_with(&["media/films"]));
+    node.accepts("boot", &spec);
+    node.refuses(
+        "boot",
+        &node.importing("media", "beta"),
+        "already has its subdirectory",
+    );
+    node.write("media/song", "data");
+    node.refuses("boot", &spec, "already has its subdirectory");
+}
