@@ -285,7 +285,10 @@ in
       })
       (lib.optionalAttrs (options.system ? preSwitchChecks) {
         system.preSwitchChecks = lib.mapAttrs' (
-          name: _: lib.nameValuePair "hotspare-state-${name}" ''${command name "check"} "''${2-}"''
+          name: _:
+          lib.nameValuePair "hotspare-state-${name}" ''PATH=${
+            lib.makeBinPath [ config.systemd.package ]
+          } ${command name "check"} "''${2-}"''
         ) checkedGroups;
       })
     ]

@@ -50,7 +50,7 @@ let
     concatAttrs (
       name: container:
       lib.optionals ("${container.serviceName or "${backend}-${name}"}.service" == unit) (
-        capture "[^@]*:v?([0-9][^:/@]*)@?.*" (toString container.image)
+        capture "[^@]*:v?([0-9][^:/@]*)(@.*)?" (toString container.image)
       )
     ) containers;
 
