@@ -52,8 +52,27 @@
         inherit (tests pkgs) cold-start power-cut volume;
       });
 
-      # `nix run .#demo` opens the test driver. `start_all()` boots alpha, beta, witness and client.
+      templates.default = {
+        path = "${self}/templates/default";
+        description = "A cluster of two nodes and a witness";
+        welcomeText = ''
+          1. Set the URL of hotspare in `flake.nix`, and the addresses in `cluster.nix`.
+          2. Copy each machine's `/etc/nixos` to `hosts/NAME`.
+          3. Create the keys with `nix run .#keys -- alpha beta witness`. For agenix or sops-nix, see its `--help`.
+          4. Deploy to all three machines, and run `hotspare status` on one of them.
+        '';
+      };
+
       apps = forAllSystems (pkgs: rec {
+        keys = {
+          type = "app";
+          program = "${pkgs.writeShellScript "hotspare-keys" ''
+            HOTSPARE_PACKAGE=${(packagesFor pkgs).hotspare.arbiter}
+            ${builtins.readFile ./packaging/nix/keys.sh}
+          ''}";
+          meta.description = "Create the keys of a cluster's nodes";
+        };
+        # `nix run .#demo` opens the test driver. `start_all()` boots alpha, beta, witness and client.
         demo = {
           type = "app";
           program = "${(tests pkgs).cold-start.driverInteractive}/bin/nixos-test-driver";

@@ -73,6 +73,7 @@ let
 
       getExe' = package: name: "${package}/bin/${name}";
       makeBinPath = packages: concatStringsSep ":" (map (package: "${package}/bin") packages);
+      fileContents = file: removeSuffix "\n" (readFile file);
       importTOML = file: fromTOML (readFile file);
       platforms.linux = [
         "x86_64-linux"

@@ -1,0 +1,43 @@
+# Makes nginx highly available on alpha and beta. The witness only votes. All nodes import this file.
+{ config, lib, ... }:
+let
+  node = name: address: {
+    key = lib.fileContents ./keys/${name}.pub;
+    links = [ address ];
+  };
+in
+{
+  networking.firewall.allowedTCPPorts = [ 80 ];
+  services.nginx.enable = config.networking.hostName != "witness";
+
+  services.hotspare = {
+    enable = true;
+    defaults = "0.7";
+    openFirewall = true;
+    cluster = "demo";
+    # With agenix or sops-nix, name this node's decrypted key:
+    # keyFile = config.age.secrets.hotspare.path;
+
+    # The static address of each machine.
+    nodes = lib.mapAttrs node {
+      alpha = "192.0.2.1";
+      beta = "192.0.2.2";
+      witness = "192.0.2.4";
+    };
+
+    groups.default = {
+      candidates = [
+        "alpha"
+        "beta"
+      ];
+      services = [ "nginx.service" ];
+      # An unused address for clients, and the interface that `ip -brief address` shows.
+      addresses = [
+        {
+          address = "192.0.2.100/24";
+          interface = "eth1";
+        }
+      ];
+    };
+  };
+}
