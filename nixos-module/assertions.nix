@@ -196,8 +196,9 @@ in
       ++ map hasBacking topology.localVolumes
       ++ map (
         volume:
-        require (volume.size == null || topology.converges) "${volumeOption volume}.size needs ${prefix}.defaults."
-          "Set ${prefix}.defaults = \"0.7\"."
+        require (
+          volume.size == null || topology.converges
+        ) "${volumeOption volume}.size needs ${prefix}.defaults." "Set ${prefix}.defaults = \"0.7\"."
       ) topology.volumes
       ++ map (
         volume:

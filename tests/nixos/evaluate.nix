@@ -23,7 +23,7 @@ let
   withVolumeExample =
     module:
     (evaluate "alpha" [
-      ../../nixos-module/examples/volume.nix
+      (import ./without-defaults.nix lib ../../nixos-module/examples/volume.nix)
       module
     ]).config;
 in
@@ -46,7 +46,7 @@ in
   configTextOf =
     file:
     (evaluate "alpha" [
-      ../../nixos-module/examples/workloads/common.nix
+      (import ./without-defaults.nix lib ../../nixos-module/examples/workloads/common.nix)
       { services.hotspare = builtins.fromJSON (builtins.readFile file); }
     ]).config.services.hotspare.configText;
   system = module: (withVolumeExample module).system.build.toplevel.drvPath;

@@ -429,6 +429,7 @@ impl World {
                 | FrameBody::Reachability(_)
                 | FrameBody::Leave(_)
                 | FrameBody::Footprint(_)
+                | FrameBody::Deployment(_)
                 | FrameBody::Resources(_)
                 | FrameBody::Connections(_) => {} // informational only
             }

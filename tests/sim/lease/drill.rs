@@ -47,7 +47,7 @@ fn other_detection(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
-const BY_OUTCOME: [(&str, Scenario); 33] = [
+const BY_OUTCOME: [(&str, Scenario); 34] = [
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
     ("ExtendsBeforeGrant", Scenario::Regrouping),
