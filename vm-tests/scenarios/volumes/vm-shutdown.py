@@ -3,7 +3,7 @@
 # lab-machines: alpha beta
 # lab-slow: yes
 from databases.stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, start_writer
-from fixtures.hiccups import protected
+from fixtures.hiccups import IS_FROZEN, protected
 from fixtures.shutdown import install_slow_service, power_off
 
 LAST_START = "grep -E 'database system was (shut down|interrupted)' /var/log/postgresql/*.log | tail -n 1"
@@ -55,3 +55,14 @@ for is_witness_first in (True, False):
         for node in (*others, primary):
             node.wait_for_unit("hotspare-arbiter.service", timeout=180)
         assert_stopped_cleanly(protected(alpha, beta)[0])
+
+with subtest("a primary that is killed during its shutdown does not wait for its dead volume"):
+    primary, standby = protected(alpha, beta)
+    write_files(primary, 3)
+    primary.block()
+    primary.wait_until_succeeds(IS_FROZEN)  # the device server now has no chance to remove its device
+    power_off(primary)
+    standby.wait_for_unit("cluster-up.service", timeout=180)
+    assert_no_commit_lost(client, standby)
+    primary.succeed("journalctl -b -1 -o cat -u hotspare-volume-end@data | grep 'stale device'")
+    protected(alpha, beta)
