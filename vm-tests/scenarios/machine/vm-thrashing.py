@@ -24,7 +24,9 @@ with subtest("the machine swaps, and the kernel reclaims all that it can from th
     t.assertGreater(int(alpha.succeed("awk '/^pswpout/ { print $2 }' /proc/vmstat")), 2000)
     for unit in UNITS:
         reclaim = f"/sys/fs/cgroup{alpha.get_unit_property(f'{unit}.service', 'ControlGroup')}/memory.reclaim"
-        t.assertIn("temporarily unavailable", alpha.fail(f"echo 1G | tee {reclaim} 2>&1"))
+        # A kernel may keep trying even when nothing is left to reclaim.
+        status, output = alpha.execute(f"echo 1G | timeout 10 tee {reclaim} 2>&1")
+        t.assertTrue(status == 124 or "temporarily unavailable" in output, output)
     alpha.succeed("umount /run/hog")
     alpha.wait_until_succeeds("hotspare status", timeout=SLOW)
 
