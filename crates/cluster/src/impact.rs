@@ -256,7 +256,11 @@ mod tests {
     #[test]
     fn only_the_primary_defers_a_change_of_units() {
         let other_unit = TEXT.replace("nginx.service", "httpd.service");
-        let waits = deferred_changes(&read(TEXT), &read(&other_unit), &["default"]);
+        let follows = deferred_changes(&read(TEXT), &read(&other_unit), &["default"]);
+        assert!(follows[0].contains("by itself"), "{follows:?}");
+
+        let released = other_unit.replace("defaults \"0.7\"", "");
+        let waits = deferred_changes(&read(TEXT), &read(&released), &["default"]);
         assert!(waits[0].contains("at the next switchover"), "{waits:?}");
         assert!(
             deferred_changes(&read(TEXT), &read(&other_unit), &[]).is_empty(),

@@ -18,7 +18,7 @@ use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
 use hotspare_node::control;
 use hotspare_node::units::is_running;
 use hotspare_os::prelude::*;
-use hotspare_os::process;
+use hotspare_os::{files, paths, process};
 use hotspare_state::{Manifest, Spec};
 use hotspare_units::membership;
 use std::collections::BTreeMap;
@@ -63,8 +63,6 @@ pub struct Monitor {
     reports: BTreeMap<String, Report>,
     /// When each other candidate's lease client last reported on the group.
     heard: BTreeMap<String, Instant>,
-    /// The versions that have used the data, as the last primary or the last start here has shown them.
-    manifest: Option<Manifest>,
     seen_manifest: Option<Manifest>,
     notice: Option<String>,
     step: Option<Child>,
@@ -90,6 +88,10 @@ impl Monitor {
         }
 
         let spec = Spec::installed(&status.name);
+        // A node that has just booted must know of an older service before it can get the lease.
+        if self.rest.is_none() {
+            self.exchange(status, spec.as_ref());
+        }
         if let Some(active) = active {
             let inputs = Inputs {
                 text: active.text.clone(),
@@ -280,27 +282,38 @@ impl Monitor {
         Ok(())
     }
 
+    /// Returns the versions that have used the data, as the last primary or the last start here has shown them. They are
+    /// stored, because a node that learned them only from the mounted volume would already have displaced the others.
+    fn update_manifest(&mut self, status: &GroupStatus, spec: &Spec) -> Option<Manifest> {
+        let path = format!("{}/{}.manifest", paths::GATE_STATE, status.name);
+        let stored = files::read_json(&path).ok();
+        let seen = Manifest::seen(&status.name);
+        let previous = std::mem::replace(&mut self.seen_manifest, seen.clone());
+        let latest = if status.role == Role::Primary {
+            // Storage without a manifest has only this report.
+            seen.or_else(|| Some(spec.manifest()))
+        } else {
+            let reported = self.reports.values().find_map(|it| it.manifest.clone());
+            reported.or(seen.filter(|it| Some(it) != previous.as_ref()))
+        };
+        if let Some(latest) = latest.as_ref().filter(|it| Some(*it) != stored.as_ref()) {
+            let _ = files::write_json(&path, latest, 0o644);
+        }
+        latest.or(stored)
+    }
+
     /// Sends this node's report and reasons, and receives the reports of the others.
     fn exchange(&mut self, status: &GroupStatus, spec: Option<&Spec>) {
         let name = &status.name;
-        let seen = Manifest::seen(name);
-        if seen.is_some() && seen != self.seen_manifest {
-            self.manifest.clone_from(&seen);
-        }
-        self.seen_manifest.clone_from(&seen);
-
         let mut report = self.report.clone();
         let mut behind = None;
-        if status.role == Role::Primary {
-            // Storage without a manifest has only this report.
-            self.manifest = seen.or_else(|| spec.map(Spec::manifest));
-            report.manifest.clone_from(&self.manifest);
-        } else {
-            let reported = self.reports.values().find_map(|it| it.manifest.clone());
-            self.manifest = reported.or(self.manifest.take());
-            behind = spec
-                .zip(self.manifest.as_ref())
-                .and_then(|(spec, it)| spec.behind(it));
+        if let Some(spec) = spec {
+            let manifest = self.update_manifest(status, spec);
+            if status.role == Role::Primary {
+                report.manifest = manifest;
+            } else {
+                behind = manifest.and_then(|it| spec.behind(&it));
+            }
         }
         if !matches!(status.role, Role::Primary | Role::Starting) {
             report.primary = None;

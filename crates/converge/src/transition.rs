@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn an_address_that_stays_is_not_removed_when_its_number_changes() {
-        let address = |n| format!("address \"198.51.100.{n}/24\" interface=eth0;");
+        let address = |n| format!("address \"203.0.113.{n}/24\" interface=eth0;");
         let before = group(&[1, 2, 3].map(address).concat());
         let transition = Transition::between(&before, &group(&[1, 3].map(address).concat()));
         assert_eq!(transition.stops, ["cluster-address-2@g.service"]);

@@ -16,9 +16,12 @@ const DIRECT_READERS: &[&str] = &[
     "crates/cluster/src/impact.rs",
     "crates/daemon/src/active_config.rs",
     "crates/daemon/src/clusters.rs",
+    "crates/ipc/src/deployment.rs",
     "crates/node/src/active.rs",
     "crates/node/src/edit.rs",
     "crates/operations/src/local_files.rs",
+    "crates/state/src/check.rs",
+    "crates/state/src/locations.rs",
 ];
 
 fn files(path: PathBuf) -> Vec<PathBuf> {
