@@ -44,7 +44,8 @@ impl Address {
 }
 
 impl Probe {
-    fn part(&self) -> String {
+    #[must_use]
+    pub fn part(&self) -> String {
         format!("probe {:x}", digest(format!("{:?}", self.kind).as_bytes()))
     }
 }

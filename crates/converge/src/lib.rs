@@ -13,6 +13,7 @@ pub mod step;
 #[cfg(test)]
 mod tests;
 mod transition;
+mod trial;
 mod volumes;
 
 use hotspare_config::{Config, PATH};

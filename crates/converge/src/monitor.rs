@@ -6,6 +6,7 @@ mod standby;
 use crate::decision::{Peer, Situation};
 use crate::report::{Report, config_digest, hash};
 use crate::step::Plan;
+use crate::trial::Trial;
 use crate::volumes::{self, Replica};
 use crate::{Active, directories, is_switching, reload_lease_client};
 use hotspare_config::Group;
@@ -66,6 +67,7 @@ pub struct Monitor {
     seen_manifest: Option<Manifest>,
     notice: Option<String>,
     step: Option<Child>,
+    trial: Trial,
     /// No round is due before this time, unless the inputs change.
     rest: Option<(Inputs, Instant)>,
     /// What the lease client treats as held back.
@@ -317,16 +319,21 @@ impl Monitor {
         }
         if !matches!(status.role, Role::Primary | Role::Starting) {
             report.primary = None;
+            self.trial = Trial::default();
         }
 
         let behind = behind.map(|text| Reason::new(Cause::OlderService, text));
+        let fault = self
+            .trial
+            .describe()
+            .map(|text| Reason::new(Cause::ServiceFault, text));
         let notice = self
             .notice
             .as_ref()
             .map(|text| Reason::new(Cause::Notice, text));
         let request = ControlRequest::Deployment {
             group: name.clone(),
-            reasons: behind.into_iter().chain(notice).collect(),
+            reasons: behind.into_iter().chain(fault).chain(notice).collect(),
             report: report.encode(),
         };
         if let Ok(ControlReply::Deployment { reports, held_back }) = control::call(&request) {

@@ -237,7 +237,7 @@ impl Step {
         self.stop(&leaving)?;
         self.start_storage()?;
         establish(name, &deployed.in_effect)?;
-        files::write_json(file(name, "parts"), &deployed, 0o644)?;
+        self.save_parts(deployed.in_effect.clone(), deployed.held_back.clone())?;
         self.start(&deployed, &had_wants, &related("Wants")?)?;
 
         gate::narrow(&self.before, &self.after)?;
@@ -256,12 +256,18 @@ impl Step {
     fn save(&self) -> Result {
         let held_back = self.plan.held_back.clone();
         let in_effect = &(&self.loaded.in_effect | &self.loaded.held_back) - &held_back;
-        let deployed = serde_json::json!(Deployed {
-            in_effect,
-            held_back
-        });
-        self.replace("parts", deployed.to_string().as_bytes())?;
+        self.save_parts(in_effect, held_back)?;
         self.replace("kdl", self.plan.text.as_bytes())
+    }
+
+    fn save_parts(&self, in_effect: Parts, held_back: Parts) -> Result {
+        // A term that began without `defaults` has no record.
+        let saved = Deployed::saved(&self.after.name).unwrap_or_else(|| self.loaded.clone());
+        let deployed = Deployed {
+            held_back,
+            ..saved.with_parts(in_effect)
+        };
+        files::write_json(file(&self.after.name, "parts"), &deployed, 0o644)
     }
 
     /// Tells the lease client of the new volumes, which it must know before they are promoted.

@@ -12,9 +12,24 @@ use std::path::{Path, PathBuf};
 pub struct Deployed {
     pub in_effect: Parts,
     pub held_back: Parts,
+    /// The units and probes that have been added in this lease term, and have not worked yet.
+    #[serde(default)]
+    pub on_trial: Parts,
 }
 
 impl Deployed {
+    /// Returns the lease term with these parts in effect. Its new units and probes are on trial.
+    #[must_use]
+    pub fn with_parts(&self, in_effect: Parts) -> Deployed {
+        let mut added = &in_effect - &self.in_effect;
+        added.retain(|part| part.starts_with("probe ") || !part.contains(' '));
+        Deployed {
+            on_trial: &(&added | &self.on_trial) & &in_effect,
+            in_effect,
+            held_back: self.held_back.clone(),
+        }
+    }
+
     /// Returns the file in the generator's output. Only a group that converges has one.
     #[must_use]
     pub fn generated_path(generated: &Path, group: &str) -> PathBuf {
@@ -47,7 +62,16 @@ pub fn running(group: &str) -> Option<Group> {
     config.group(group).map(as_saved)
 }
 
-/// Returns a group of the active configuration without the additions that are not in effect yet.
+/// Returns the parts of a running group whose failure must not move it. A NixOS switch starts new members by itself.
+#[must_use]
+pub fn on_trial(group: &str) -> Parts {
+    match (Deployed::saved(group), Deployed::generated(group)) {
+        (Some(saved), Some(generated)) => saved.with_parts(generated.in_effect).on_trial,
+        (saved, _) => saved.unwrap_or_default().on_trial,
+    }
+}
+
+/// Returns a group of the active configuration without the additions that are not in effect yet, or on trial.
 #[must_use]
 pub fn in_effect(group: &Group) -> Group {
     if !group.converges {
@@ -60,7 +84,7 @@ pub fn in_effect(group: &Group) -> Group {
                 .held_back,
         );
     };
-    let mut group = group.without(&(&group.parts() - &running.parts()));
+    let mut group = group.without(&(&(&group.parts() - &running.parts()) | &on_trial(&group.name)));
     // Probe units are numbered, so those after a changed one are not the configured ones yet.
     let pairs = group.probes.iter().zip(&running.probes);
     let same = pairs.take_while(|(new, old)| new == old).count();

@@ -1,7 +1,7 @@
 # A deployment that stops halfway, is rolled back or meets a power cut leaves one active node and all the data, and never an older service on newer data.
 # lab-packages: libnbd-bin fuse3 e2fsprogs procps
 # lab-slow: yes
-from fixtures.convergence import assert_nothing_lost, group_status, notices, wait_for
+from fixtures.convergence import assert_nothing_lost, group_status, invocations, notices, wait_for
 from fixtures.nixos_edits import Site
 
 site = Site(testbed, alpha, beta, witness, client)
@@ -56,6 +56,14 @@ with subtest("a rollback of the primary works as on one machine"):
     site.switch(wiki, beta)
     site.wait_until_in_effect(40)
     t.assertEqual(group_status(beta)["holder"], "beta")
+
+with subtest("a new module that does not work fails alone"):
+    before = invocations(beta, "cluster-lease.service", "nginx.service", "wiki.service")
+    site.switch(wiki | {"broken"}, alpha, beta, witness)
+    reports(beta, "broken.service has not worked")
+    site.switch(wiki, alpha, beta, witness)
+    site.wait_until_in_effect(30)
+    t.assertEqual(invocations(beta, "cluster-lease.service", "nginx.service", "wiki.service"), before)
 
 with subtest("a module that has run only on the standby brings its data"):
     beta.succeed("hotspare switchover")

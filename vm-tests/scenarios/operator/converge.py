@@ -35,6 +35,7 @@ size = ""
 for node in (alpha, beta, witness):
     (node.root / CONFIG[1:]).write_text(render())
     units = {f"etc/systemd/system/{name}.service": writer_unit(name) for name in ("wiki", "forum", "worker", "job")}
+    units["etc/systemd/system/broken.service"] = "[Service]\nExecStart=/usr/bin/false\n"
     for path, text in (FILES | units).items():
         (node.root / path).parent.mkdir(parents=True, exist_ok=True)
         (node.root / path).write_text(text)
@@ -61,6 +62,17 @@ with subtest("removals wait for nobody, and an address that is renumbered keeps 
     client.succeed("touch /run/go")
     client.wait_until_succeeds("systemctl show -P SubState held | grep -x exited")
     deploy(beta, witness)
+    wait_until_settled(alpha, beta)
+
+with subtest("a new service and a new probe that do not work fail alone"):
+    lines += ['unit "broken.service"', 'probe "tcp" "127.0.0.1:81"']
+    deploy(alpha, beta, witness)
+    waits_with("broken.service has not worked")
+    alpha.fail("sleep 8; hotspare status")
+    t.assertEqual(invocations(alpha, *UNTOUCHED), before)
+    del lines[-2:]
+    deploy(alpha, beta, witness)
+    alpha.succeed("systemctl reset-failed broken")
     wait_until_settled(alpha, beta)
 
 with subtest("a group is added, and stops cleanly when its voters lose it first"):

@@ -1,11 +1,12 @@
 //! Connects the supervision of the group's services to the clocks, the gate and the journal.
 
 use super::GroupDriver;
-use crate::services::recovery::{FailureTracker, View};
+use crate::services::recovery::{FailureTracker, View, units_in};
 use crate::services::supervisor::Supervisor;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::{Event, Input};
 use hotspare_daemon::clock;
+use hotspare_ipc::deployment;
 use hotspare_ipc::strays::Recovery;
 use std::time::Instant;
 
@@ -20,8 +21,12 @@ impl GroupDriver {
         input.or((reported != self.supervisor.reasons()).then_some(Input::Tick))
     }
 
-    /// Records that `what` failed permanently.
+    /// Records that `what` failed permanently. An addition that has never worked would fail on any node.
     pub fn give_up(&mut self, what: String) -> Option<Input> {
+        let on_trial = deployment::on_trial(&self.config.name);
+        if units_in(&what).all(|unit| on_trial.contains(unit)) {
+            return None;
+        }
         self.decide(|recovery, supervisor, view, _| recovery.fail(what, supervisor, view))
     }
 

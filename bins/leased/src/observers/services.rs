@@ -161,11 +161,13 @@ pub async fn query(manager: &Manager, unit: &str) -> Outcome<Unit> {
 }
 
 /// Finds the probes, the listed services and the members that they need. The last listed one comes first. Jobs
-/// and mere dependents are left out.
+/// and mere dependents are left out, and so are the additions that have not worked yet.
 async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<Service>> {
+    let on_trial = hotspare_ipc::deployment::on_trial(&group.config.name);
     let mut members: BTreeSet<String> = super::strays::dependencies(manager, group)
         .await?
         .into_iter()
+        .filter(|unit| !on_trial.contains(unit))
         .collect();
     let listed = group
         .units

@@ -572,7 +572,7 @@ pub fn report(supervisor: &Supervisor, view: &View) -> (Vec<u32>, RecoveryReport
 }
 
 /// Returns the units in a report such as "a.service, b.service (signal)".
-fn units_in(what: &str) -> impl Iterator<Item = &str> {
+pub fn units_in(what: &str) -> impl Iterator<Item = &str> {
     what.split_once(" (").map_or(what, |it| it.0).split(", ")
 }
 

@@ -77,8 +77,10 @@ impl Monitor {
         if established(name) != generated.in_effect {
             establish(name, &generated.in_effect)?;
         }
+        let is_on_trial = self.trial.advance(&running, generated)?;
         obstacle.map_or(Ok(()), Err)?;
         match decision {
+            Ok(_) if is_on_trial => self.settle(round, &running).map(|_| Outcome::Pending(None)),
             Ok(_) => self.settle(round, &running),
             Err(wait) => wait_for(round, &wait),
         }
