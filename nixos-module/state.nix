@@ -148,7 +148,8 @@ let
     [
       (lib.nameValuePair "hotspare-state-${name}" {
         description = "Create the state directories of group ${name} on its volume";
-        requiredBy = dependents;
+        # Nothing starts it in a cluster that converges, but an instance from before must still stop with the group.
+        requiredBy = lib.optionals (!converges) dependents;
         before = dependents ++ map (path: "hotspare-fsck@${path}.service") escaped;
         after = [
           gate
@@ -176,12 +177,14 @@ let
           Slice = "cluster-${name}.slice";
         };
       })
-      (lib.nameValuePair "hotspare-supersede-${name}" {
+    ]
+    ++ lib.optional (!converges) (
+      lib.nameValuePair "hotspare-supersede-${name}" {
         description = "Record which local directories the volume of group ${name} replaces";
         wantedBy = [ "multi-user.target" ];
         serviceConfig = oneshot name "supersede";
-      })
-    ];
+      }
+    );
 
   # The generator's unit runs before every start of a member. search-path.nix gives it a PATH.
   startCheck =
@@ -269,7 +272,7 @@ in
           lib.mapAttrs' admission checkedGroups // lib.listToAttrs (map startCheck guardedGroups);
       }
       {
-        systemd.services = lib.listToAttrs (concatAttrs services preparedGroups) // {
+        systemd.services = lib.listToAttrs (concatAttrs services statefulGroups) // {
           hotspare-forget-groups = forget;
         };
         systemd.tmpfiles.settings."00-hotspare-homes" = lib.listToAttrs (map homeRule usersWithHome);

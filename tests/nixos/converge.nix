@@ -44,7 +44,7 @@ let
   proxy.systemd.services.proxy.serviceConfig.ExecStart = "${inStore "proxy-1.2"}/bin/proxy";
 in
 {
-  "only a cluster without defaults prepares its directories in a unit" =
+  "the state units depend on the defaults" =
     expect
       [
         [
@@ -55,6 +55,7 @@ in
         [
           "hotspare-admit-default"
           "hotspare-mounts@default"
+          "hotspare-state-default"
         ]
       ]
       (
@@ -63,6 +64,9 @@ in
           (converging { } { })
         ]
       );
+  "only a cluster without defaults prepares its directories in a unit" =
+    expect [ ]
+      (converging { } { }).systemd.services.hotspare-state-default.requiredBy;
   "a cluster that converges can remove its last module" = expect false (
     (converging { } { }).system.preSwitchChecks ? hotspare-former-groups
   );

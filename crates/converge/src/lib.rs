@@ -58,13 +58,17 @@ pub fn serve() -> Result<Exit> {
     let mut monitors = BTreeMap::<String, Monitor>::new();
     let mut source = None;
     let mut active = None;
+    let mut is_exported = false;
     loop {
         let status = control::status(control::call);
         let current = status
             .as_ref()
             .map(|it| (active::file_text(), it.config.clone()));
-        if node::is_exported() {
+        let was_exported = std::mem::replace(&mut is_exported, node::is_exported());
+        if is_exported {
             monitors.clear();
+        } else if was_exported {
+            systemctl::daemon_reload()?; // it blocks the units and protects the mount points again
         } else if let Some(status) = &status {
             if source != current || active.is_none() {
                 source = current;

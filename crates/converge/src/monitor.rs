@@ -53,9 +53,13 @@ struct Round<'a> {
 }
 
 enum Outcome {
+    /// Something else must finish first.
+    Unchanged,
     /// Everything is in effect, except for what a notice says.
     Settled(Option<String>),
     Pending(Option<String>),
+    /// Additions do not run, and another deployment alone would not change that.
+    Blocked(String),
 }
 
 #[derive(Default)]
@@ -65,7 +69,9 @@ pub struct Monitor {
     /// When each other candidate's lease client last reported on the group.
     heard: BTreeMap<String, Instant>,
     seen_manifest: Option<Manifest>,
-    notice: Option<String>,
+    notice: Option<Reason>,
+    /// The last failure that was logged.
+    failure: Option<String>,
     step: Option<Child>,
     trial: Trial,
     /// No round is due before this time, unless the inputs change.
@@ -114,38 +120,44 @@ impl Monitor {
 
     /// Returns the time until the next round.
     fn run_round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Duration {
-        let (notice, interval) = match self.round(active, status, inputs) {
-            Ok(Outcome::Settled(notice)) => (notice, IDLE_INTERVAL),
-            Ok(Outcome::Pending(notice)) => (notice, Duration::ZERO),
+        let notice = |text: Option<String>| text.map(|it| Reason::new(Cause::Notice, it));
+        let fault = |text: String| Some(Reason::new(Cause::ServiceFault, text));
+        let (reason, interval) = match self.round(active, status, inputs) {
+            Ok(Outcome::Unchanged) => return Duration::ZERO,
+            Ok(Outcome::Settled(text)) => {
+                self.failure = None;
+                (notice(text), IDLE_INTERVAL)
+            }
+            Ok(Outcome::Pending(text)) => (notice(text), Duration::ZERO),
+            Ok(Outcome::Blocked(text)) => (fault(text), Duration::ZERO),
             Err(failure) => {
                 let text = format!(
                     "cannot apply the configuration: {}",
                     process::one_line(&failure.to_string())
                 );
-                if self.notice.as_ref() != Some(&text) {
+                if self.failure.replace(text.clone()).as_ref() != Some(&text) {
                     say_error!("{}: {text}", status.name);
                 }
-                (Some(text), RETRY_INTERVAL)
+                (fault(text), RETRY_INTERVAL)
             }
         };
-        self.notice = notice;
+        self.notice = reason;
         interval
     }
 
     fn round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Result<Outcome> {
         let name = &status.name;
-        let unchanged = Outcome::Pending(self.notice.clone());
         if let Some(step) = &mut self.step {
             if matches!(step.try_wait(), Ok(None)) {
-                return Ok(unchanged);
+                return Ok(Outcome::Unchanged);
             }
             self.step = None;
-            return Plan::result(name).map(|()| unchanged);
+            return Plan::result(name).map(|()| Outcome::Unchanged);
         }
         // An earlier instance of this service may have started a step.
         let has_step = file(name, "plan").exists() && is_running(&crate::step::unit(name));
         if has_step || is_switching() || is_running("hotspare-reconcile.service") {
-            return Ok(unchanged);
+            return Ok(Outcome::Unchanged);
         }
 
         let is_held = file(name, "kdl").exists();
@@ -161,7 +173,7 @@ impl Monitor {
             return reload_lease_client().map(|()| Outcome::Settled(None));
         };
         let Some(generated) = &inputs.generated else {
-            return Ok(unchanged);
+            return Ok(Outcome::Unchanged);
         };
         let round = Round {
             active,
@@ -327,13 +339,13 @@ impl Monitor {
             .trial
             .describe()
             .map(|text| Reason::new(Cause::ServiceFault, text));
-        let notice = self
-            .notice
-            .as_ref()
-            .map(|text| Reason::new(Cause::Notice, text));
         let request = ControlRequest::Deployment {
             group: name.clone(),
-            reasons: behind.into_iter().chain(fault).chain(notice).collect(),
+            reasons: behind
+                .into_iter()
+                .chain(fault)
+                .chain(self.notice.clone())
+                .collect(),
             report: report.encode(),
         };
         if let Ok(ControlReply::Deployment { reports, held_back }) = control::call(&request) {

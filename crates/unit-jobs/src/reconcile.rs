@@ -39,6 +39,9 @@ pub fn run(remove: bool) -> Result<Exit> {
     if remove {
         return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
     }
+    if config.converges && !groups.is_empty() {
+        let _ = systemctl::run("start --no-block", "hotspare-converge.service");
+    }
     let Some(me) = me.filter(|_| !node::is_exported()) else {
         return Ok(Exit::Done);
     };
@@ -46,9 +49,6 @@ pub fn run(remove: bool) -> Result<Exit> {
         .iter()
         .for_each(|group| clear_stale_repair(&group.name, &me.name));
     let result = reconcile(&config, me, &groups);
-    if config.converges && !groups.is_empty() {
-        let _ = systemctl::run("start --no-block", "hotspare-converge.service");
-    }
     hotspare_checks::start::check_pending(&config, me);
     result
 }

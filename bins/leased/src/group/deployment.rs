@@ -3,7 +3,7 @@
 use super::RunningGroup;
 use hotspare_config::{Config, Group};
 use hotspare_core::GroupId;
-use hotspare_core::eligibility::Reason;
+use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_ipc::{ControlReply, deployment};
 use hotspare_wire::footprint::MESSAGE_MAX;
 use hotspare_wire::{Frame, FrameBody};
@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 /// A node repeats its report every second.
 const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+/// Its rounds can take a while, as when they allocate a backing file.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Returns `config` without the additions that wait, and with the removed groups that still run here.
 pub fn as_deployed(mut config: Config, running: &[RunningGroup]) -> Config {
@@ -28,13 +30,22 @@ pub fn as_deployed(mut config: Config, running: &[RunningGroup]) -> Config {
     config
 }
 
-#[derive(Default)]
 pub struct DeploymentRelay {
+    /// When the service last reported, or this daemon started.
+    heard: Instant,
     reports: BTreeMap<String, (Instant, String)>,
     reasons: Vec<Reason>,
 }
 
 impl DeploymentRelay {
+    pub fn new() -> Self {
+        Self {
+            heard: Instant::now(),
+            reports: BTreeMap::new(),
+            reasons: Vec::new(),
+        }
+    }
+
     pub fn receive(&mut self, from: &str, report: Vec<u8>) {
         if let Ok(report) = String::from_utf8(report) {
             self.reports.insert(from.into(), (Instant::now(), report));
@@ -44,6 +55,7 @@ impl DeploymentRelay {
     /// Records the reasons of this node, and returns the reports of the others.
     pub fn exchange(&mut self, group: &Group, reasons: Vec<Reason>) -> ControlReply {
         self.reasons = reasons;
+        self.heard = Instant::now();
         self.reports
             .retain(|_, (at, _)| at.elapsed() < REPORT_LIFETIME);
         let reports = self.reports.iter();
@@ -55,8 +67,13 @@ impl DeploymentRelay {
         }
     }
 
-    pub fn reasons(&self) -> &[Reason] {
-        &self.reasons
+    pub fn reasons(&self, group: &Group) -> Vec<Reason> {
+        let mut reasons = self.reasons.clone();
+        if !group.held_back.is_empty() && self.heard.elapsed() > SILENCE_MAX {
+            let text = "its additions wait for hotspare-converge.service, which does not respond";
+            reasons.push(Reason::new(Cause::ServiceFault, text));
+        }
+        reasons
     }
 }
 

@@ -336,7 +336,7 @@ impl GroupDriver {
 
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
-        observed.extend_from_slice(self.deployment.reasons());
+        observed.extend(self.deployment.reasons(&self.config));
         observed.extend(self.outages.reason());
         observed.extend(
             self.markers

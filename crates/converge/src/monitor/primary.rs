@@ -228,5 +228,9 @@ fn wait_for(round: &Round, wait: &Wait) -> Result<Outcome> {
     } else {
         "`import-from`"
     };
-    Ok(Outcome::Pending(Some(wait.describe(setting))))
+    let text = wait.describe(setting);
+    Ok(match wait {
+        Wait::Choice(..) | Wait::Return(_) => Outcome::Blocked(text),
+        _ => Outcome::Pending(Some(text)),
+    })
 }
