@@ -23,7 +23,7 @@ _hotspare__gate() {
 
     case "${cmd}" in
         hotspare__gate)
-            opts="-h --slice --address --replica --config --protect --device --fs-type --mount --timer --act --help"
+            opts="-h --slice --address --replica --config --protect --source --device --fs-type --mount --timer --act --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -46,6 +46,10 @@ _hotspare__gate() {
                     return 0
                     ;;
                 --protect)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --source)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -34,6 +34,9 @@ _hotspare() {
             hotspare,control-bus)
                 cmd="hotspare__subcmd__control__subcmd__bus"
                 ;;
+            hotspare,converge)
+                cmd="hotspare__subcmd__converge"
+                ;;
             hotspare,dismiss)
                 cmd="hotspare__subcmd__dismiss"
                 ;;
@@ -54,6 +57,9 @@ _hotspare() {
                 ;;
             hotspare,explain)
                 cmd="hotspare__subcmd__explain"
+                ;;
+            hotspare,export)
+                cmd="hotspare__subcmd__export"
                 ;;
             hotspare,force)
                 cmd="hotspare__subcmd__force"
@@ -126,6 +132,9 @@ _hotspare() {
                 ;;
             hotspare,setup)
                 cmd="hotspare__subcmd__setup"
+                ;;
+            hotspare,state)
+                cmd="hotspare__subcmd__state"
                 ;;
             hotspare,status)
                 cmd="hotspare__subcmd__status"
@@ -205,6 +214,9 @@ _hotspare() {
             hotspare__subcmd__help,control-bus)
                 cmd="hotspare__subcmd__help__subcmd__control__subcmd__bus"
                 ;;
+            hotspare__subcmd__help,converge)
+                cmd="hotspare__subcmd__help__subcmd__converge"
+                ;;
             hotspare__subcmd__help,dismiss)
                 cmd="hotspare__subcmd__help__subcmd__dismiss"
                 ;;
@@ -225,6 +237,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,explain)
                 cmd="hotspare__subcmd__help__subcmd__explain"
+                ;;
+            hotspare__subcmd__help,export)
+                cmd="hotspare__subcmd__help__subcmd__export"
                 ;;
             hotspare__subcmd__help,force)
                 cmd="hotspare__subcmd__help__subcmd__force"
@@ -297,6 +312,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,setup)
                 cmd="hotspare__subcmd__help__subcmd__setup"
+                ;;
+            hotspare__subcmd__help,state)
+                cmd="hotspare__subcmd__help__subcmd__state"
                 ;;
             hotspare__subcmd__help,status)
                 cmd="hotspare__subcmd__help__subcmd__status"
@@ -455,7 +473,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep read-disk hostname reconcile explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -696,6 +714,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__converge)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__dismiss)
             opts="-h --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -878,6 +910,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__export)
+            opts="-h --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__force)
             opts="-h --lost --takeover-from --ignore-address --dry-run --yes --volume --replica --back --vote --reason --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -935,7 +981,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep read-disk hostname reconcile explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1088,6 +1134,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__converge)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__dismiss)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1189,6 +1249,20 @@ _hotspare() {
         hotspare__subcmd__help__subcmd__explain__subcmd__timing)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__export)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -1551,6 +1625,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__setup)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__state)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2279,6 +2367,20 @@ _hotspare() {
                     COMPREPLY=($(compgen -W "ext4 xfs btrfs" -- "${cur}"))
                     return 0
                     ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__state)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
                 *)
                     COMPREPLY=()
                     ;;

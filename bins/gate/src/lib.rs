@@ -94,14 +94,17 @@ fn give_up(failed: &str) -> Result<Exit> {
     let how = std::env::var("MONITOR_SERVICE_RESULT")
         .map(|how| format!(" ({})", how.replace("success", "a dependency failed")))
         .unwrap_or_default();
-    call_lease_client(&ControlRequest::GiveUp {
+    let request = ControlRequest::GiveUp {
         group: group.into(),
         what: if unit.is_empty() {
             String::new()
         } else {
             format!("{unit}{how}")
         },
-    })
+    };
+    // A change of the configuration both starts units and reloads the lease client.
+    let ask = || call_lease_client(&request);
+    wait::poll(Duration::from_secs(3), 100, ask, Result::is_ok)
 }
 
 /// Returns why `unit` has not really failed. systemd reports any non-zero exit as a failure, even during a manual restart.

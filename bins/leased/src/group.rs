@@ -178,7 +178,7 @@ impl GroupDriver {
             peers: Default::default(),
             timers: Default::default(),
             footprint: Default::default(),
-            deployment: deployment::DeploymentRelay::new(),
+            deployment: deployment::DeploymentRelay::new(group),
             replicas: VolumeClients::new(group),
             replica_unit: replica_unit::ReplicaUnit::new(config, group),
             eligibility: Default::default(),

@@ -4,7 +4,8 @@ use super::RunningGroup;
 use hotspare_config::{Config, Group};
 use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_ipc::{ControlReply, deployment};
+use hotspare_ipc::ControlReply;
+use hotspare_ipc::deployment::{self, Deployed};
 use hotspare_wire::footprint::MESSAGE_MAX;
 use hotspare_wire::{Frame, FrameBody};
 use std::collections::BTreeMap;
@@ -30,7 +31,20 @@ pub fn as_deployed(mut config: Config, running: &[RunningGroup]) -> Config {
     config
 }
 
+/// Returns whether all that the group serves still waits or is on trial, as in its first deployment.
+fn is_idle(group: &Group) -> bool {
+    let name = &group.name;
+    let deployed = Deployed::saved(name).or_else(|| Deployed::generated(name));
+    let on_trial = deployment::on_trial(name);
+    let proven = &deployed.unwrap_or_default().in_effect - &on_trial;
+    let is_waiting = !group.held_back.is_empty() && group.addresses.is_empty();
+    (is_waiting || !on_trial.is_empty())
+        && group.replica.is_none()
+        && !proven.iter().any(|part| part.ends_with(".service"))
+}
+
 pub struct DeploymentRelay {
+    is_idle: bool,
     /// When the service last reported, or this daemon started.
     heard: Instant,
     reports: BTreeMap<String, (Instant, String)>,
@@ -38,8 +52,9 @@ pub struct DeploymentRelay {
 }
 
 impl DeploymentRelay {
-    pub fn new() -> Self {
+    pub fn new(group: &Group) -> Self {
         Self {
+            is_idle: group.converges && is_idle(group),
             heard: Instant::now(),
             reports: BTreeMap::new(),
             reasons: Vec::new(),
@@ -67,8 +82,12 @@ impl DeploymentRelay {
         }
     }
 
-    pub fn reasons(&self, group: &Group) -> Vec<Reason> {
+    pub fn reasons(&self, group: &Group, is_primary: bool) -> Vec<Reason> {
         let mut reasons = self.reasons.clone();
+        if self.is_idle && is_primary {
+            let text = "its services have not started yet";
+            reasons.push(Reason::new(Cause::NotServing, text));
+        }
         if !group.held_back.is_empty() && self.heard.elapsed() > SILENCE_MAX {
             let text = "its additions wait for hotspare-converge.service, which does not respond";
             reasons.push(Reason::new(Cause::ServiceFault, text));

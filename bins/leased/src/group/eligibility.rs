@@ -336,7 +336,10 @@ impl GroupDriver {
 
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
-        observed.extend(self.deployment.reasons(&self.config));
+        observed.extend(
+            self.deployment
+                .reasons(&self.config, self.lease.is_claimed()),
+        );
         observed.extend(self.outages.reason());
         observed.extend(
             self.markers

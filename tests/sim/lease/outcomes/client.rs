@@ -106,7 +106,7 @@ impl World {
         let mut extension = None;
         if claimed && live.loaded != configured {
             let only_adds = live.loaded & !configured == 0;
-            if !only_adds || process % 2 == 0 {
+            if !only_adds || process.is_multiple_of(2) {
                 lease.end_regrouped_term();
             } else if is_seeded(ModelFault::ExtendsBeforeGrant) {
                 live.loaded = configured;
