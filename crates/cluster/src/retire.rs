@@ -12,7 +12,7 @@ use hotspare_os::prelude::*;
 use hotspare_os::unit_block::{self, DIRECTORY};
 use hotspare_os::{files, systemctl};
 use hotspare_units::membership::{self, MemberKind};
-use hotspare_units::{former, mounts};
+use hotspare_units::{former, held_back, mounts};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -140,8 +140,11 @@ fn without_gate() -> impl Iterator<Item = (String, bool)> {
     })
 }
 
+/// Leaves out the additions that only wait until they are safe.
 fn blocked_units() -> impl Iterator<Item = String> {
-    without_gate().filter_map(|(unit, is_alias)| (!is_alias).then_some(unit))
+    without_gate()
+        .filter(|(unit, is_alias)| !is_alias && !held_back::is_waiting(unit))
+        .map(|(unit, _)| unit)
 }
 
 fn describe_block(unit: &str) -> String {
@@ -204,7 +207,9 @@ pub fn blocked_at_boot(config: &Config, me: &str) -> Vec<String> {
 
 /// Names the blocked units, and stops them if a group of other nodes may have them.
 pub fn stop_former_units(config: &Config, me: &str) -> Result {
-    for unit in blocked_units() {
+    let is_back =
+        |unit: &String| config.converges && config.groups_of(me).any(|it| it.units.contains(unit));
+    for unit in blocked_units().filter(|unit| !is_back(unit)) {
         say!("{}", describe_block(&unit));
         if !former::foreign_groups(config, me).is_empty() && is_running(&unit) {
             systemctl::run("stop", &unit).with_exit(Exit::Unavailable)?;

@@ -152,7 +152,7 @@ impl Monitor {
                 return Ok(Outcome::Unchanged);
             }
             self.step = None;
-            return Plan::result(name).map(|()| Outcome::Unchanged);
+            return Plan::result(name).map(|()| Outcome::Pending(None));
         }
         // An earlier instance of this service may have started a step.
         let has_step = file(name, "plan").exists() && is_running(&crate::step::unit(name));

@@ -255,7 +255,8 @@ impl Step {
     /// Saves the new configuration as that of the lease term.
     fn save(&self) -> Result {
         let held_back = self.plan.held_back.clone();
-        let in_effect = &(&self.loaded.in_effect | &self.loaded.held_back) - &held_back;
+        let mut in_effect = &(&self.loaded.in_effect | &self.loaded.held_back) - &held_back;
+        in_effect.extend(self.after.parts());
         self.save_parts(in_effect, held_back)?;
         self.replace("kdl", self.plan.text.as_bytes())
     }

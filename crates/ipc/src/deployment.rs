@@ -65,10 +65,11 @@ pub fn running(group: &str) -> Option<Group> {
 /// Returns the parts of a running group whose failure must not move it. A NixOS switch starts new members by itself.
 #[must_use]
 pub fn on_trial(group: &str) -> Parts {
-    match (Deployed::saved(group), Deployed::generated(group)) {
-        (Some(saved), Some(generated)) => saved.with_parts(generated.in_effect).on_trial,
-        (saved, _) => saved.unwrap_or_default().on_trial,
-    }
+    let generated = Deployed::generated(group).unwrap_or_default().in_effect;
+    let saved = Deployed::saved(group);
+    saved.map_or_else(Parts::new, |it| {
+        it.with_parts(&it.in_effect | &generated).on_trial
+    })
 }
 
 /// Returns a group of the active configuration without the additions that are not in effect yet, or on trial.

@@ -7,6 +7,15 @@ use hotspare_config::{BindMount, Group, Volume};
 use hotspare_os::unit_block;
 use std::path::Path;
 
+const DROP_IN: &str = "50-hotspare-waiting.conf";
+
+/// Returns whether the generated units hold `unit` back.
+#[must_use]
+pub fn is_waiting(unit: &str) -> bool {
+    let gate = unit_block::gate(unit);
+    Path::new(&gate).with_file_name(DROP_IN).exists()
+}
+
 /// Returns whether the nodes create the directories of `volume` themselves. A command does that for any other.
 #[must_use]
 pub fn is_managed(group: &Group, volume: &Volume) -> bool {
@@ -97,7 +106,7 @@ pub fn render(running: &Group, wanted: &Group) -> Files {
     let block = |unit: String| {
         let text = drop_in("This unit waits until `hotspare status` shows no pending change")
             .set("ConditionPathExists", unit_block::gate(&unit));
-        (format!("{unit}.d/50-hotspare-waiting.conf"), text)
+        (format!("{unit}.d/{DROP_IN}"), text)
     };
     units.cloned().chain(engines).map(block).collect()
 }
