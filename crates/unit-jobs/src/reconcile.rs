@@ -84,9 +84,20 @@ fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit> {
         check_new_disks(&loaded, groups)?;
         test_changed_fences(config)?;
         retire::stop_former_units(config, &me.name)?;
+        forget_former_groups()?;
     }
     nftables::repair();
     Ok(Exit::Done)
+}
+
+/// Stops the units that have entered the standby role of removed groups, so that they run again if those return.
+fn forget_former_groups() -> Result {
+    let entries = hotspare_bus::unit::list("hotspare-enter*.service")?.into_iter();
+    let former = entries.filter(|unit| unit.load_state == "not-found");
+    for unit in former {
+        systemctl::run_if_present("stop --no-block", &[&unit.name])?;
+    }
+    Ok(())
 }
 
 /// Returns false for a configuration that has been edited but not applied, which the loaded units need not match.

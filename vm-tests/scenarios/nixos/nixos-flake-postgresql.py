@@ -67,6 +67,7 @@ with subtest("a blank replacement disk in the first candidate is resynced, not f
     disk = testbed.machines["alpha"].disks[1]
     disk.write_bytes(bytes(disk.stat().st_size))
     alpha.start()
+    alpha.wait_until_succeeds("hotspare volume status data && hotspare status", timeout=180)
     wait_until_healthy(beta)
     beta.succeed("hotspare switchover")
     assert_no_row_is_lost(alpha)

@@ -24,7 +24,7 @@ def deploy(mib, *nodes):
 
 
 def capacity(node):
-    return int(node.succeed("df --output=size -BM /srv/data | tr -dc 0-9"))
+    return int(node.succeed("df --output=size -BM /srv/data | tail -n 1 | tr -dc 0-9"))
 
 
 files = {path: text for path, text in FILES.items() if "writer" in path or "acknowledged" in path}
