@@ -1,5 +1,5 @@
 # Each ordinary edit of the flake takes effect by itself, in every order of the nodes, while services write. So do random edits and rollbacks.
-# ORDER=first, last or together selects the order for the edits that cannot be undone. EDITS=50 and SEED=1 set the random part.
+# ORDER=first, last or together selects the order for the edits that cannot be undone. FEATURES="jobs forum" selects the others. EDITS=50 and SEED=1 set the random part.
 # lab-packages: libnbd-bin fuse3 e2fsprogs procps
 # lab-slow: yes
 import os
@@ -22,7 +22,7 @@ for added in ({"data", "wiki"}, {"media"}):
     deploy(site.features | added, os.environ.get("ORDER", "together"))
 base = site.features
 for order in ORDERS:
-    for feature in ("worker", "address", "settings", "jobs", "forum", "upgrade", "dynamic"):
+    for feature in os.environ.get("FEATURES", "worker address settings jobs forum upgrade dynamic").split():
         deploy(base | {feature}, order)
         deploy(base, order)
 
