@@ -82,7 +82,9 @@ with subtest("one command returns the data to a plain machine"):
     site.switch(both | {"disabled"}, primary, standby, witness)
     for name in ("wiki", "forum"):
         primary.wait_for_unit(f"{name}.service")
-        primary.succeed(f"! mountpoint /var/lib/{name}; sleep 1; find /var/lib/{name}/log -newermt '-2 sec' | grep .")
+        primary.fail(f"mountpoint /var/lib/{name}")
+        size = int(primary.succeed(f"stat -c %s /var/lib/{name}/log"))
+        primary.wait_until_succeeds(f"test $(stat -c %s /var/lib/{name}/log) -gt {size}", timeout=3)
         standby.fail(f"systemctl is-active {name}")
         assert_nothing_lost(name, primary, alpha, beta)
 
