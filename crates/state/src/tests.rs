@@ -214,6 +214,7 @@ fn strings(items: &[&str]) -> Vec<String> {
 fn cluster(groups: &str) -> String {
     let example = include_str!("../../../tests/nixos/golden/two-groups/etc/hotspare/cluster.kdl");
     let nodes = example.split("group ").next().unwrap();
+    let nodes = nodes.replace(locations::DEFAULTS, "");
     let text = format!("{nodes}group \"lock\" {{ candidates \"alpha\" \"beta\"; }}\n{groups}");
     hotspare_config::Config::parse("cluster.kdl", &text)
         .unwrap_or_else(|it| panic!("{}", it.render(false)));
