@@ -2,6 +2,7 @@
 
 use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
+use hotspare_config::parts::Parts;
 use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::shell_quote;
 use hotspare_daemon::{say, say_error};
@@ -67,6 +68,15 @@ pub fn record_new_units(config: &Config, me: &str) -> Result {
     let groups = hotspare_node::node::as_generated(config.groups_of(me));
     for (unit, note) in units_of(&Vec::from_iter(&groups)) {
         unit_block::write(&unit, &note)?;
+    }
+    Ok(())
+}
+
+/// Gives their drop-ins to the `additions` that this node holds back, once another node may run them.
+pub fn record_additions(config: &Config, me: &str, additions: &Parts) -> Result {
+    let units = units_of(&Vec::from_iter(config.groups_of(me)));
+    for (unit, note) in units.iter().filter(|(unit, _)| additions.contains(*unit)) {
+        unit_block::write(unit, note)?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Decides when the additions to a group take effect, and whose data they get. It does no I/O.
 
-use crate::report::Report;
+use crate::report::{Progress, Report};
 use hotspare_config::parts::Parts;
 
 /// The rules that the simulator disables, one at a time, to show that each is needed.
@@ -171,9 +171,18 @@ impl Situation {
         }
     }
 
-    pub fn on_standby(&self) -> StandbyAction {
+    /// Returns whether the primary runs the additions of this standby, or is about to.
+    pub fn is_primary_ahead(&self) -> bool {
+        !self.additions.is_empty() && self.primary().is_source
+    }
+
+    fn primary(&self) -> Progress {
         let mut reports = self.peers.iter().filter_map(|peer| self.report_of(peer));
-        let primary = reports.find_map(|it| it.primary).unwrap_or_default();
+        reports.find_map(|it| it.primary).unwrap_or_default()
+    }
+
+    pub fn on_standby(&self) -> StandbyAction {
+        let primary = self.primary();
         let follows = Rule::StandbyFollowsPrimary.applies();
 
         if self.additions.is_empty() {

@@ -136,6 +136,9 @@ impl Readiness {
         if let Some(interface) = self.missing.interfaces.first() {
             return no_interface(interface);
         }
+        if self.missing.is_empty() && (!self.is_known || self.start.is_none()) {
+            return "its lease client has just started, and is waiting for systemd".into();
+        }
         let start = self
             .start()
             .filter(|start| start.is_booting || inactive(".target").is_some());

@@ -3,6 +3,7 @@
 use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, StandbyAction};
 use crate::{directories, volumes};
+use hotspare_cluster::retire;
 use hotspare_config::parts::Parts;
 use hotspare_ipc::Role;
 use hotspare_ipc::deployment::{establish, established};
@@ -25,6 +26,10 @@ impl Monitor {
                 .filter(|it| situation.volumes.contains(&it.part())),
         );
         let running = running_additions(&situation);
+        let is_following = situation.is_primary_ahead();
+        if is_following {
+            retire::record_additions(&round.active.config, &situation.me, &situation.additions)?;
+        }
 
         let obstacle = new_volumes
             .iter()
@@ -62,9 +67,10 @@ impl Monitor {
                 systemctl::daemon_reload()?;
                 systemctl::run_all("stop", &running_with_dependents(&running))?;
             }
+            StandbyAction::None if is_following => drop(self.rest_on_standby(round, &situation)?),
             StandbyAction::None => return self.rest_on_standby(round, &situation),
         }
-        Ok(Outcome::Pending(None))
+        Ok(Outcome::Pending(Some("applying the configuration".into())))
     }
 
     fn rest_on_standby(&mut self, round: &Round, situation: &Situation) -> Result<Outcome> {
