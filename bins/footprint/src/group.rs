@@ -7,6 +7,7 @@ use hotspare_config::Group;
 use hotspare_daemon::say_error;
 use hotspare_daemon::strip_controls;
 use hotspare_footprint::accesses::Accesses;
+use hotspare_footprint::databases::DatabaseWatch;
 use hotspare_footprint::files::{self, Survey};
 use hotspare_footprint::learned::Learned;
 use hotspare_footprint::{
@@ -62,6 +63,8 @@ pub struct GroupMonitor {
     /// The local files at the time of the last start check.
     checked: Entries,
     repairs: RepairWatch,
+    databases: DatabaseWatch,
+    known_databases: BTreeMap<String, String>,
     /// The service is faulty on the primary.
     awaits_repair: bool,
     /// The next round is due early, because it may confirm or clear a finding.
@@ -142,16 +145,24 @@ impl GroupMonitor {
     }
 
     fn find(&mut self, group: &Group, me: &str, round: &Round) -> io::Result<Findings> {
+        if let Some(config) = hotspare_node::node::config().filter(|_| self.is_primary) {
+            self.databases.refresh(&config, group)?;
+            self.databases.sample(&group.name)?;
+        }
+        let databases = self.databases.used.clone();
         let footprint = self.learn(round.accesses.get(&group.name), |accesses| {
             let before: Learned = load(group, "learned")?;
             let mut learned = before.clone();
             learned.limitation.clone_from(&round.limitation);
+            learned.databases.extend(databases);
             let footprint = learned.describe(group, accesses, &round.scope, &round.survey)?;
             if learned != before {
                 save(group, "learned", &learned)?;
             }
             Ok(footprint)
         })?;
+        self.databases.used.clear();
+        self.known_databases = footprint.databases.clone();
         let mut findings = self.compare(group, &footprint, &round.scope)?;
 
         // A group that is monitored by default stays quiet while all is well. `hotspare drift` shows the limitation.
@@ -203,9 +214,16 @@ impl GroupMonitor {
         };
 
         let mut faults = Vec::new();
+        let databases = footprint.databases.iter();
+        let databases = databases.filter(|(directory, _)| footprint.data.contains_key(*directory));
+        let units = summarise(&databases.map(|(_, unit)| unit.clone()).collect());
+        faults.extend(
+            units.map(|it| format!("it uses the database {it}, which does not fail over with it")),
+        );
         let (named, local) = footprint
             .data
             .keys()
+            .filter(|it| !footprint.databases.contains_key(*it))
             .cloned()
             .partition(|path| is_replicated(group, path));
         faults.extend(confirm(local).map(|paths| format!("the data in {paths} is not replicated")));
@@ -282,6 +300,11 @@ impl GroupMonitor {
     pub fn exchange(&mut self, group: &str, scope: &LocalScope) {
         if let Some(sync) = &mut self.sync {
             self.is_unsettled |= sync.turn(scope);
+        }
+        // A connection may last only for one request.
+        if self.is_primary && self.databases.sample(group).is_ok() {
+            let mut used = self.databases.used.keys();
+            self.is_unsettled |= used.any(|it| !self.known_databases.contains_key(it));
         }
         if self.unsent.is_empty() {
             self.unsent.clone_from(&self.pages);

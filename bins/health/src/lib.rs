@@ -142,7 +142,10 @@ impl Sampler {
         found.extend(mounts::sample(&groups, &self.mount_owners));
         let mounts = space::mounts(&mount_points(&groups));
         found.extend(usage::demote_unused(
-            space::sample(&mounts),
+            space::sample(
+                &mounts,
+                &Vec::from_iter(groups.iter().flat_map(|it| &it.volumes)),
+            ),
             &mounts,
             &groups,
         ));

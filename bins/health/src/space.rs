@@ -1,10 +1,11 @@
 //! File systems that are full, or that the kernel has made read-only.
 
+use hotspare_config::Volume;
 use hotspare_daemon::shell_quote;
 use hotspare_ipc::health::{Finding, Grade};
 use hotspare_os::mounts::MountEntry;
 use nix::sys::statvfs::statvfs;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The warning and critical thresholds for free space and inodes. Space must be below both, as 4 % of a large disk is plenty.
 const PERCENT: (u64, u64) = (5, 3);
@@ -73,19 +74,35 @@ fn select(table: Vec<MountEntry>, groups: &BTreeMap<String, String>) -> Vec<Moun
     mounts
 }
 
-pub fn sample(mounts: &[Mount]) -> Vec<Finding> {
+/// Checks the mounts. The bind mounts of a group's file system count as one.
+pub fn sample(mounts: &[Mount], volumes: &[&Volume]) -> Vec<Finding> {
+    let mut seen = BTreeSet::new();
     mounts
         .iter()
+        .filter(|mount| mount.group.is_none() || seen.insert(mount.device))
         .filter_map(|mount| {
+            let has_it =
+                |volume: &&&Volume| volume.mounts().any(|it| it.mount_point == mount.place);
             Some(Finding {
                 group: mount.group.clone(),
-                ..evaluate(mount)?
+                ..evaluate(mount, volumes.iter().find(has_it).copied())?
             })
         })
         .collect()
 }
 
-fn evaluate(mount: &Mount) -> Option<Finding> {
+/// Says how to double a volume whose file system has `size` bytes.
+fn growth_advice(volume: &Volume, size: u64) -> String {
+    let name = &volume.name;
+    if volume.size.is_some() {
+        format!("free some space, or raise the size of volume {name} in the configuration")
+    } else {
+        let size = (size * 2).div_ceil(1 << 30);
+        format!("free some space, or run: hotspare volume grow {name} --size {size}G")
+    }
+}
+
+fn evaluate(mount: &Mount, volume: Option<&Volume>) -> Option<Finding> {
     let place = mount.place.as_str();
     if mount.read_only {
         let next = format!(
@@ -106,10 +123,12 @@ fn evaluate(mount: &Mount) -> Option<Finding> {
         found.files_available(),
         found.files().saturating_sub(found.files_free()),
     );
-    Some(Finding {
-        lacks_space: true,
-        ..fullness(place, space.into(), files)?
-    })
+    let mut finding = fullness(place, space.into(), files)?;
+    finding.lacks_space = true;
+    if let Some(volume) = volume {
+        finding.next = growth_advice(volume, found.blocks().saturating_mul(found.fragment_size()));
+    }
+    Some(finding)
 }
 
 /// Grades usage. `space` and `files` are the free and used bytes and inodes.
@@ -201,7 +220,7 @@ mod tests {
             (all[2].source.as_str(), all[3].source.as_str()),
             ("again", r"/dev/mapper/a\b")
         );
-        assert_eq!(sample(&all[3..])[0].grade, Grade::Bad);
+        assert_eq!(sample(&all[3..], &[])[0].grade, Grade::Bad);
     }
 
     #[test]

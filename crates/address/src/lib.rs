@@ -9,6 +9,7 @@ pub mod nonlocal_bind;
 pub mod queues;
 mod response;
 mod route;
+pub mod servers;
 mod sock_diag;
 mod tickle;
 

@@ -6,11 +6,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-const ESTABLISHED: u32 = 1 << 1;
+pub(crate) const ESTABLISHED: u32 = 1 << 1;
 const TIME_WAIT: u32 = 1 << 6;
 const UNCONNECTED: u32 = 1 << 7;
 const CLOSE_WAIT: u32 = 1 << 8;
-const LISTEN: u32 = 1 << 10;
+pub(crate) const LISTEN: u32 = 1 << 10;
 const TIME_WAIT_LENGTH: Duration = Duration::from_secs(60);
 /// Lower ports count as those of servers even if the range of ephemeral ports has been widened.
 const EPHEMERAL_PORTS_START: u16 = 32768;

@@ -23,9 +23,10 @@ const AF_INET6: u8 = 10;
 const INET_DIAG_INFO: u16 = 2;
 const INET_DIAG_CGROUP_ID: u16 = 21;
 const UNIX_DIAG_NAME: u16 = 0;
+const UNIX_DIAG_PEER: u16 = 2;
 const UNIX_DIAG_RQLEN: u16 = 4;
-/// `UDIAG_SHOW_NAME` and `UDIAG_SHOW_RQLEN`.
-const UNIX_SHOW: u32 = 0x11;
+/// `UDIAG_SHOW_NAME`, `UDIAG_SHOW_PEER` and `UDIAG_SHOW_RQLEN`.
+const UNIX_SHOW: u32 = 0x15;
 /// Size of `struct unix_diag_msg`.
 const UNIX_REPLY_LEN: usize = 16;
 /// Size of `struct nlmsghdr`, which precedes `inet_diag_req`, `inet_diag_req_v2` or `inet_diag_msg`.
@@ -74,9 +75,13 @@ impl Entry {
         self.word(60)
     }
 
+    pub fn inode(&self) -> u32 {
+        self.word(68)
+    }
+
     /// Returns whether a process has the socket open.
     pub fn has_inode(&self) -> bool {
-        self.word(68) != 0
+        self.inode() != 0
     }
 
     pub fn cgroup(&self) -> Option<u64> {
@@ -127,6 +132,8 @@ pub struct UnixSocket {
     pub name: Vec<u8>,
     /// The length of a listener's accept queue.
     pub queued: u32,
+    /// The inode of the other end, or zero.
+    pub peer: u32,
 }
 
 impl UnixSocket {
@@ -136,6 +143,9 @@ impl UnixSocket {
             inode: u32::from_ne_bytes(*body[4..].first_chunk()?),
             name: attribute(rest, UNIX_DIAG_NAME)?.to_vec(),
             queued: u32::from_ne_bytes(*attribute(rest, UNIX_DIAG_RQLEN)?.first_chunk()?),
+            peer: attribute(rest, UNIX_DIAG_PEER)
+                .and_then(<[u8]>::first_chunk)
+                .map_or(0, |it| u32::from_ne_bytes(*it)),
         })
     }
 }

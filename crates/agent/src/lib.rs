@@ -19,6 +19,7 @@ use hotspare_cluster::{apply, switchover};
 use hotspare_config::PATH;
 use hotspare_daemon::say;
 use hotspare_daemon::{clusters, identity};
+use hotspare_footprint::application;
 use hotspare_node::control::call;
 use hotspare_node::edit::{self, parse};
 use hotspare_node::revisions::{RevisionStore, record_active};
@@ -32,7 +33,7 @@ use hotspare_protocol::transport::wait_for_caller;
 use hotspare_protocol::volume::PROGRESS_END;
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_status::timeline;
-use hotspare_volume_steps::service;
+use hotspare_volume_steps::{scope::LocalScope, service};
 use std::path::{Path, PathBuf};
 
 const ARBITER: &str = "hotspare-arbiter.service";
@@ -134,6 +135,10 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         },
         Predict { text } => predict(&text).map(done)?,
         Predecessor => NodeReply::json(&predecessor::inspect()?),
+        Application { units, copies } => {
+            let found = application::find(&units, copies, &LocalScope::read()?);
+            NodeReply::json(&found.context(Exit::IoErr, "cannot inspect the services")?)
+        }
         Read => active::text().into(),
         Lock => {
             let _lock = lock_configuration()?;

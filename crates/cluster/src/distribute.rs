@@ -11,6 +11,7 @@ use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Node, NodeRequest, PendingCall, RemoteError, call, hold, login};
+use hotspare_ui::detail;
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
 use std::collections::BTreeMap;
@@ -217,7 +218,8 @@ impl Rollout {
         let ports = self.check(text, options)?;
         let targets = self.targets(text, options);
 
-        let plan = render_changes(&targets, text) + &ports.plan();
+        let changes = detail::is_shown().then(|| render_changes(&targets, text));
+        let plan = changes.unwrap_or_default() + &ports.plan();
         print(&plan);
         for name in &self.unreachable {
             say_error!("hotspare: warning: {name} is unreachable and keeps its old configuration");
@@ -248,7 +250,9 @@ impl Rollout {
                 let rollback = roll_back(&targets[..=done]);
                 fail!(No, "{name}: {}; {rollback}", error.reason);
             }
-            say_error!("hotspare: {name}: applied");
+            if detail::is_shown() {
+                say_error!("hotspare: {name}: applied");
+            }
         }
 
         self.record(text, options.existing);

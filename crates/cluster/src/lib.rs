@@ -23,4 +23,4 @@ pub mod volume_add;
 pub mod volume_config;
 pub mod voters;
 
-pub use preflight::{ensure_no_problems, preflight_error};
+pub use preflight::{begin_changes, ensure_no_problems, preflight_error};

@@ -13,7 +13,9 @@ use hotspare_ui::format::bytes;
 use hotspare_volume_steps::service::is_named_after;
 use std::collections::{BTreeMap, BTreeSet};
 
-const DEFAULT_SIZE_MIN: u64 = 1 << 30;
+const GIB: u64 = 1 << 30;
+/// Only the data itself makes a volume larger than this by default.
+const DEFAULT_ROOM_MAX: u64 = 16 * GIB;
 /// ext4 has a fixed number of inodes, by default one for this many bytes.
 const BYTES_PER_INODE: u64 = 16 << 10;
 /// A rough allowance for the journal and the replica's metadata.
@@ -68,16 +70,16 @@ pub fn reclaim(
     Ok(())
 }
 
-/// Returns a size with room for twice the data.
-fn default_size(data: &DataFacts, options: &DataOptions) -> u64 {
+/// Returns a size with room for twice the data, or a share of the space that is `free` on every node.
+fn default_size(data: &DataFacts, free: u64, options: &DataOptions) -> u64 {
     let for_inodes = if options.format == "ext4" {
         data.entries * BYTES_PER_INODE
     } else {
         0
     };
-    (data.bytes.max(for_inodes) * 2)
-        .max(1)
-        .next_multiple_of(DEFAULT_SIZE_MIN)
+    let needed = (data.bytes.max(for_inodes) * 2).max(1);
+    let share = (free / 3 / GIB * GIB).min(DEFAULT_ROOM_MAX);
+    needed.next_multiple_of(GIB).max(share)
 }
 
 impl Migration {
@@ -137,7 +139,7 @@ impl Migration {
                 migration
                     .volume
                     .query(cluster, source, VolumeAction::ListAccounts)?;
-            problems = migration.compare_ids(cluster, &accounts, true)?;
+            problems = migration.compare_ids(cluster, &accounts, options)?;
             let changes = migration.check_new_ids(cluster, &mut problems)?;
             migration.summary +=
                 &format!("The other candidates will have the ids of {source}.\n{changes}");
@@ -159,10 +161,11 @@ impl Migration {
         let data = &facts[source];
         self.running.clone_from(&data.running);
         if self.size == 0 {
-            self.size = default_size(data, options);
+            let free = facts.values().map(|it| it.free).min().unwrap_or(0);
+            self.size = default_size(data, free, options);
         }
 
-        let mut problems = self.compare_ids(cluster, &data.accounts, options.align_ids)?;
+        let mut problems = self.compare_ids(cluster, &data.accounts, options)?;
         problems.extend(self.check_limits(&facts, options));
 
         let dir = options.data.join(" and ");
@@ -173,7 +176,7 @@ impl Migration {
         );
         summary += &self.check_host_name(data);
         summary += &self.check_new_ids(cluster, &mut problems)?;
-        if options.align_ids {
+        if options.align_ids && hotspare_ui::detail::is_shown() {
             summary += "If the service later uses another account, repeat `volume add \
                         --align-ids` while it does.\n";
         }
@@ -349,13 +352,13 @@ impl Migration {
         Ok(summary)
     }
 
-    /// Reports accounts whose numeric id differs, because the file system stores only the numbers. With `align`,
+    /// Reports accounts whose numeric id differs, because the file system stores only the numbers. With `--align-ids`,
     /// it plans their change instead.
     fn compare_ids(
         &mut self,
         cluster: &dyn Cluster,
         accounts: &BTreeSet<Account>,
-        align: bool,
+        options: &DataOptions,
     ) -> Result<Vec<String>> {
         let resolve = |node: &str| {
             self.volume.query::<Vec<Option<u32>>>(
@@ -380,7 +383,9 @@ impl Migration {
                     Account::Group(name) => ("group", "gid", name),
                 };
                 let difference = match found {
-                    Some(_) if align => {
+                    _ if options.align_ids
+                        && (found.is_some() || options.new_accounts.contains(name)) =>
+                    {
                         self.new_ids
                             .entry(node.clone())
                             .or_default()
@@ -391,7 +396,7 @@ impl Migration {
                         "{found} on {node}; add --align-ids to change it there, with its files"
                     ),
                     None => format!(
-                        "does not exist on {node}; run `{kind}add --system {name}` there, and add --align-ids"
+                        "does not exist on {node}; use --copy-from {source} with `setup`, or run there: {kind}add --{label} {id} {name}"
                     ),
                 };
                 problems.push(format!(
@@ -464,5 +469,25 @@ impl Migration {
     pub fn initial_sync(&self, plan: &mut Plan) {
         self.volume.run(plan, &self.source, VolumeAction::Trim);
         self.volume.wait_for_standbys(plan, &self.source);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_default_size_leaves_room_in_the_volume_and_beside_it() {
+        let size = |bytes: u64, free: u64| {
+            let data = DataFacts {
+                bytes,
+                ..DataFacts::default()
+            };
+            default_size(&data, free * GIB, &DataOptions::default()) / GIB
+        };
+        assert_eq!(
+            [size(1, 2), size(1, 13), size(1, 900), size(20 * GIB, 90)],
+            [1, 4, 16, 40]
+        );
     }
 }

@@ -1,8 +1,21 @@
 //! Errors for changes that are refused before they start.
 
 use hotspare_os::prelude::*;
+use std::cell::Cell;
+
+thread_local! {
+    static HAS_CHANGED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Records that this command is about to change something, so that no later refusal denies that.
+pub fn begin_changes() {
+    HAS_CHANGED.set(true);
+}
 
 pub fn preflight_error(problems: &[String]) -> Failure {
+    if HAS_CHANGED.get() {
+        return failure!(No, "cannot continue:\n  {}", problems.join("\n  "));
+    }
     failure!(No, "no changes were made:\n  {}", problems.join("\n  "))
 }
 

@@ -220,6 +220,7 @@ impl Plan {
 
     /// Carries out a plan that has been confirmed.
     pub fn carry_out(&self, cluster: &dyn Cluster) -> Result {
+        crate::begin_changes();
         self.note(cluster, Some(""));
         self.run_steps(cluster, None)?;
         print(&self.result);

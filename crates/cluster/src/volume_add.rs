@@ -1,10 +1,10 @@
-//! Plans the move of a directory of a running group to a new volume.
+//! Plans the move of directories to a new volume, in a running cluster. Their units, and their group, may be new too.
 
 use crate::migration::{Migration, interrupted_source, reclaim};
 use crate::procedure::{Cluster, Plan, start_primary};
 use crate::volume::{ClusterVolume, Configurations};
 use crate::volume_config;
-use hotspare_config::{Config, PATH};
+use hotspare_config::{Config, Group, PATH};
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::HostAction;
@@ -20,6 +20,20 @@ pub fn plan(
     name: &str,
     options: &DataOptions,
 ) -> Result<Plan> {
+    let migration = check(cluster, configs, base, group, name, options)?;
+    cluster.preview(&migration.volume.text)?;
+    steps(&migration, configs)
+}
+
+/// Runs the checks of the data and the disks.
+pub fn check(
+    cluster: &dyn Cluster,
+    configs: &Configurations,
+    base: &str,
+    group: &str,
+    name: &str,
+    options: &DataOptions,
+) -> Result<Migration> {
     ensure_same_storage(base, &configs.newest)?;
     let mut volume = ClusterVolume::read(
         cluster,
@@ -55,15 +69,20 @@ pub fn plan(
             help = "Remove it there; this command adds it."
         );
     }
-    let migration = Migration::check(cluster, volume, source, options)?;
-    ensure_new_units_are_stopped(&migration, &active)?;
-    cluster.preview(&migration.volume.text)?;
-    let mut plan = plan_steps(&migration, configs.of(source));
+    Migration::check(cluster, volume, source, options)
+}
+
+/// Plans a checked migration, and its reversal.
+pub fn steps(migration: &Migration, configs: &Configurations) -> Result<Plan> {
+    let Migration { volume, source, .. } = migration;
+    let (group, name) = (&volume.group.name, volume.volume.name.as_str());
+    let mut plan = plan_steps(migration, configs)?;
 
     // After an interruption, the standbys still have the configuration to which a failed start returns.
-    let volume = &migration.volume;
+    let is_new =
+        |node: &str| Ok::<_, Failure>(service_group(&parse(configs.of(node))?, group).is_none());
     let before = match (migration.is_committed, volume.primary()) {
-        (false, Ok(_)) => Some(source),
+        (false, primary) if primary.is_ok() || is_new(source)? => Some(source),
         (true, _)
             if volume
                 .others(source)
@@ -74,8 +93,14 @@ pub fn plan(
         _ => None,
     };
     if let Some(node) = before {
-        let [before, text, name, source] =
-            [configs.of(node), &volume.text, name, source].map(str::to_owned);
+        // Units that have run on their own are blocked once they have had a gate, so they stay in the group.
+        let mut before = configs.of(node).to_owned();
+        if is_new(node)? || !joining_units(migration, &parse(&before)?).is_empty() {
+            let is_alone =
+                service_group(&parse(&before)?, group).is_none_or(|it| it.candidates.len() == 1);
+            before = volume_config::remove(&volume.text, group, name, is_alone.then_some(source))?;
+        }
+        let [text, name, source] = [&volume.text, name, source].map(str::to_owned);
         plan.reversal = Some(Box::new(move |cluster| {
             reverse(cluster, &before, &text, &name, &source)
         }));
@@ -107,12 +132,13 @@ fn ensure_same_storage(base: &str, newest: &str) -> Result {
 
 /// Returns the node that has the data: that of a committed run, the primary, or the only candidate so far.
 fn choose_source(volume: &ClusterVolume, newest: &str) -> Result<String> {
-    let candidates = parse(newest)?
-        .group(&volume.group.name)
-        .map(|group| group.candidates.clone());
+    let Some(candidates) =
+        service_group(&parse(newest)?, &volume.group.name).map(|it| it.candidates.clone())
+    else {
+        return Ok(interrupted_source(volume).unwrap_or_else(|| volume.nodes[0].clone()));
+    };
     if let Some(node) = candidates
         .iter()
-        .flatten()
         .find(|node| !volume.group.candidates.contains(node))
     {
         fail!(
@@ -122,7 +148,7 @@ fn choose_source(volume: &ClusterVolume, newest: &str) -> Result<String> {
         );
     }
 
-    let only_candidate = candidates
+    let only_candidate = Some(candidates)
         .filter(|all| all.len() == 1)
         .and_then(|mut all| all.pop());
     let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
@@ -142,36 +168,30 @@ fn choose_source(volume: &ClusterVolume, newest: &str) -> Result<String> {
     }
 }
 
-/// Refuses running units that join the group with this change, because stopping the group would not stop them.
-fn ensure_new_units_are_stopped(migration: &Migration, active: &Config) -> Result {
-    let Migration { volume, source, .. } = migration;
-    let group = &volume.group.name;
-    let is_new = |unit: &&String| {
-        active
-            .group(group)
-            .is_none_or(|group| !group.units.contains(unit))
-    };
-    if let Some(unit) = volume
-        .group
-        .units
-        .iter()
-        .filter(is_new)
-        .find(|unit| migration.running.contains(unit))
-    {
-        fail!(
-            No,
-            "{unit} runs on {source}, but is not part of group {group} yet",
-            help = "Stop it first."
-        );
-    }
-    Ok(())
+/// Returns the group `name`, unless it is missing or only announced.
+fn service_group<'a>(config: &'a Config, name: &str) -> Option<&'a Group> {
+    config.group(name).filter(|group| !group.is_lock())
 }
 
-/// Lists the steps of a checked migration. `before` is the active configuration of its source.
-fn plan_steps(migration: &Migration, before: &str) -> Plan {
+/// Returns the running units that join the group with this change. Stopping the group would not stop them.
+fn joining_units(migration: &Migration, active: &Config) -> Vec<String> {
+    let group = &migration.volume.group;
+    let Some(old) = service_group(active, &group.name) else {
+        return migration.running.clone();
+    };
+    let mut units = migration.running.clone();
+    units.retain(|unit| group.units.contains(unit) && !old.units.contains(unit));
+    units
+}
+
+/// Lists the steps of a checked migration.
+fn plan_steps(migration: &Migration, configs: &Configurations) -> Result<Plan> {
     let Migration { volume, source, .. } = migration;
     let group = &volume.group.name;
     let name = volume.volume.name.as_str();
+    let mut before = configs.of(source).to_owned();
+    let active = parse(&before)?;
+    let is_new = service_group(&active, group).is_none();
 
     let mut plan = Plan::default();
     if !migration.is_committed {
@@ -179,18 +199,34 @@ fn plan_steps(migration: &Migration, before: &str) -> Plan {
     }
     migration.prepare(&mut plan);
     if !migration.is_committed {
-        plan.summary += &format!("Group {group} will restart once on {source}.\n");
-        // The standbys do not have the new volume's data yet (D0).
-        volume.stop_group(&mut plan, source, volume.group.volumes.len() > 1);
+        if is_new {
+            // The voters must know the group before the source alone has its units and its volume.
+            before = volume_config::as_lock(&volume.text, group)?;
+            plan.distribute(&configs.newest, &before);
+        } else {
+            plan.summary += &format!("Group {group} will restart once on {source}.\n");
+            // The standbys do not have the new volume's data yet (D0).
+            volume.stop_group(&mut plan, source, volume.group.volumes.len() > 1);
+        }
+        let units = joining_units(migration, &active);
+        if !units.is_empty() {
+            for node in volume.others(source) {
+                volume.run(&mut plan, node, VolumeAction::StopUnits);
+            }
+            let restart = VolumeAction::StartUnits { units };
+            volume.run_with_undo(&mut plan, source, VolumeAction::StopUnits, restart);
+        }
         migration.last_pass(&mut plan);
-        volume.ensure_current(&mut plan, source);
+        if !is_new {
+            volume.ensure_current(&mut plan, source);
+        }
     }
 
     let finish = vec![
         volume.request(source, VolumeAction::SetAside),
         start_primary(group),
     ];
-    plan.commit(source, before, &volume.text, finish);
+    plan.commit(source, &before, &volume.text, finish);
     plan.check_service(
         if migration.is_committed {
             &volume.nodes
@@ -214,7 +250,7 @@ fn plan_steps(migration: &Migration, before: &str) -> Plan {
         "volume {name} is replicated on {}\n",
         volume.nodes.join(", ")
     );
-    plan
+    Ok(plan)
 }
 
 fn reverse(

@@ -1,7 +1,7 @@
 //! Edits of the `volume` blocks in a configuration. Comments and formatting elsewhere are preserved.
 
-use crate::lines::Line;
-use hotspare_config::{Volume, quoted};
+use crate::lines::{Line, parse_line, quoted_list};
+use hotspare_config::{Group, Volume, quoted};
 use hotspare_daemon::shell_quote;
 use hotspare_node::edit::parse;
 use hotspare_os::paths::VOLUMES;
@@ -215,6 +215,44 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
         }
     });
     outcome.and(text)
+}
+
+/// Adds the `units` that a group lacks, each before the first one that follows it in `units`.
+pub fn add_units(text: &str, group: &str, units: &[String]) -> Result<String> {
+    let is_complete = |group: &Group| units.iter().all(|it| group.units.contains(it));
+    if parse(text)?.group(group).is_some_and(is_complete) {
+        return Ok(text.into());
+    }
+    edit_group(text, group, |block| {
+        for (index, unit) in units.iter().enumerate() {
+            let is_line_of = |line: &KdlNode, units: &[String]| {
+                line.is("unit") && units.iter().any(|it| line.argument() == Some(it))
+            };
+            if !block.iter().any(|it| is_line_of(it, &units[index..=index])) {
+                let next = block.iter().position(|it| is_line_of(it, &units[index..]));
+                let last = block.iter().rposition(|it| it.is("unit")).map(|at| at + 1);
+                let rest = block.split_off(next.or(last).unwrap_or(block.len()));
+                append(block, &format!("    unit {}\n", quoted(unit)));
+                block.extend(rest);
+            }
+        }
+    })
+}
+
+pub fn set_candidates(text: &str, group: &str, nodes: &[String]) -> Result<String> {
+    edit_group(text, group, |block| {
+        for line in block.iter_mut().filter(|line| line.is("candidates")) {
+            let new = parse_line(&format!("candidates {}", quoted_list(nodes)));
+            *line.entries_mut() = new.entries().into();
+        }
+    })
+}
+
+/// Reduces a group to a lock, which tells the voters of it and runs nothing.
+pub fn as_lock(text: &str, group: &str) -> Result<String> {
+    edit_group(text, group, |block| {
+        block.retain(|line| line.is("candidates") || line.is("outage-budget"));
+    })
 }
 
 /// Adds the `sync-path` lines that a group lacks.

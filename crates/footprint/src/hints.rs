@@ -28,6 +28,10 @@ pub struct Hints {
     pub probable: BTreeSet<PathBuf>,
     /// The names of the applications that the service runs, such as a web server's wiki.
     pub applications: BTreeSet<String>,
+    /// The paths that the unit and its configuration name.
+    pub references: BTreeSet<PathBuf>,
+    /// The ports of this host that they name.
+    pub local_ports: BTreeSet<u16>,
 }
 
 impl Hints {
@@ -51,13 +55,10 @@ impl Hints {
         }
 
         let arguments = arguments(unit);
-        let mut references = arguments.clone();
-        references.extend(
-            arguments
-                .iter()
-                .filter_map(|path| script(path, scope))
-                .flat_map(|text| paths_in(&text)),
-        );
+        let mut references = with_scripts(&arguments, scope);
+        hints
+            .local_ports
+            .extend(command_words(unit).iter().flat_map(|it| local_ports_in(it)));
         hints.follow(&mut references, scope)?;
         let maps = hotspare_os::files::read_or_empty(format!(
             "/proc/{}/maps",
@@ -101,6 +102,7 @@ impl Hints {
                 places::can_replicate(it) && places::data_directory(it, &[]).is_some()
             });
         }
+        hints.references = references;
         Ok(hints)
     }
 
@@ -126,6 +128,8 @@ impl Hints {
                 {
                     let text = String::from_utf8(files::content(Path::new(&path))?);
                     references.extend(text.iter().flat_map(|text| paths_in(text)).take(FILES_MAX));
+                    self.local_ports
+                        .extend(text.iter().flat_map(|text| local_ports_in(text)));
                 }
             }
         }
@@ -148,12 +152,24 @@ impl Hints {
     }
 }
 
-/// Returns the paths in a unit's commands and environment.
-pub fn arguments(unit: &Unit) -> BTreeSet<PathBuf> {
+fn command_words(unit: &Unit) -> Vec<String> {
     let mut texts = command_texts(unit, &START);
     texts.extend(unit.list(&["Environment"]));
     texts.push(unit.value("WorkingDirectory"));
+    texts
+}
+
+/// Returns the paths in a unit's commands and environment.
+pub fn arguments(unit: &Unit) -> BTreeSet<PathBuf> {
+    let texts = command_words(unit);
     texts.iter().flat_map(|text| paths_in(text)).collect()
+}
+
+/// Returns `paths`, and those that the scripts among them name.
+pub fn with_scripts(paths: &BTreeSet<PathBuf>, scope: &LocalScope) -> BTreeSet<PathBuf> {
+    let scripts = paths.iter().filter_map(|path| script(path, scope));
+    let named = scripts.flat_map(|text| paths_in(&text));
+    paths.iter().cloned().chain(named).collect()
 }
 
 /// Returns the paths that a unit declares writable.
@@ -178,17 +194,35 @@ pub fn writable(unit: &Unit) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns the absolute paths in `text`, outside its comment lines.
-pub fn paths_in(text: &str) -> Vec<PathBuf> {
-    let lines = text.lines().filter(|line| {
+fn without_comments(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter(|line| {
         !["#", ";", "//"]
             .iter()
             .any(|it| line.trim_start().starts_with(it))
-    });
-    let words = lines
+    })
+}
+
+/// Returns the ports that follow a loopback address in `text`, or that stand without an address, as in `:3000`.
+fn local_ports_in(text: &str) -> Vec<u16> {
+    let mut ports = Vec::new();
+    for line in without_comments(text) {
+        for (at, _) in line.match_indices(':') {
+            let hosts = ["localhost", "127.0.0.1", "[::1]", "0.0.0.0", " "];
+            let digits = line[at + 1..].split(|it: char| !it.is_ascii_digit()).next();
+            let port = digits.filter(|_| hosts.iter().any(|it| line[..at].ends_with(it)));
+            ports.extend(port.and_then(|it| it.parse::<u16>().ok()));
+        }
+    }
+    ports
+}
+
+/// Returns the absolute paths in `text`, outside its comment lines.
+pub fn paths_in(text: &str) -> Vec<PathBuf> {
+    let words = without_comments(text)
         .flat_map(|line| line.split(|it: char| !it.is_alphanumeric() && !"/._-+@*".contains(it)));
     let paths = words
         .map(|word| word.trim_start_matches('-'))
+        .map(|word| word.strip_prefix("unix/").unwrap_or(word))
         .filter(|it| it.starts_with('/') && !it.starts_with("//"));
     paths
         .map(|path| Path::new(path).components().collect())
@@ -282,6 +316,12 @@ mod tests {
             paths_in(text),
             ["/etc/a/*.conf", "/srv/a"].map(PathBuf::from)
         );
+    }
+
+    #[test]
+    fn only_the_ports_of_this_host_are_local() {
+        let text = "proxy_pass http://127.0.0.1:3000/;\n# localhost:1\nproxy :81 db:5432 [::1]:82 localhost:99999";
+        assert_eq!(local_ports_in(text), [3000, 81, 82]);
     }
 
     #[test]

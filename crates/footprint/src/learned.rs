@@ -33,6 +33,9 @@ pub struct Learned {
     data: BTreeMap<String, String>,
     /// When the use of each data directory began, in seconds since 1970. Older files are not attributed to the service.
     since: BTreeMap<String, i64>,
+    /// The local databases outside the group that it has connected to, by their data directories.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub databases: BTreeMap<String, String>,
     /// Why the observations are incomplete, and what follows from that.
     pub limitation: Option<String>,
 }
@@ -188,8 +191,15 @@ impl Learned {
         }
 
         data.extend(self.data.clone());
+        let colocated = node::config().map(|config| super::colocated_units(&config, group));
+        self.databases.retain(|directory, unit| {
+            let is_gone = scope.contains(Path::new(directory)) && !Path::new(directory).exists();
+            !is_gone && colocated.as_ref().is_none_or(|it| !it.contains(unit))
+        });
+        data.extend(self.databases.clone());
         data.retain(|directory, _| !accepted.data.contains(directory));
         Ok(Footprint {
+            databases: self.databases.clone(),
             roots,
             data,
             accepted,

@@ -4,8 +4,10 @@
 
 pub mod accesses;
 mod activity;
+pub mod application;
 mod choice;
 pub mod copy;
+pub mod databases;
 pub mod files;
 mod hints;
 pub mod learned;
@@ -28,14 +30,15 @@ use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl;
 use hotspare_protocol::footprint::{Accepted, Agreed, FootprintAction, Replacement};
+use hotspare_volume_steps::new_accounts;
 use hotspare_volume_steps::scope::LocalScope;
 use learned::Learned;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 pub const UNIT: &str = "hotspare-footprint.service";
@@ -125,6 +128,19 @@ fn run(
                     .map(|(_, cause)| cause),
             );
             json!(causes)
+        }
+        FootprintAction::Accounts { owners } => json!(new_accounts::describe(group, owners)?),
+        FootprintAction::CreateAccounts { accounts, dry_run } => {
+            json!(new_accounts::create(accounts, dry_run)?)
+        }
+        FootprintAction::Modified { paths } => {
+            let time = |path: &String| {
+                let file = scope
+                    .is_direct(Path::new(path))
+                    .then(|| std::fs::symlink_metadata(path));
+                Some((path.clone(), file?.ok()?.mtime()))
+            };
+            json!(BTreeMap::from_iter(paths.iter().filter_map(time)))
         }
         FootprintAction::Pair { key, agreed } => json!(pair(group, key, agreed)?),
         FootprintAction::CheckStart => {
@@ -221,6 +237,24 @@ pub fn independent_mounts(config: &Config, group: &Group) -> Vec<String> {
         .flat_map(|other| other.mounts())
         .map(|mount| mount.mount_point.clone())
         .collect()
+}
+
+/// Returns the units that run wherever `group` does, with their implicit members.
+fn colocated_units(config: &Config, group: &Group) -> BTreeSet<String> {
+    let leader = |start: &Group| followed(config, start).pop();
+    let groups = Vec::from_iter(
+        config
+            .groups
+            .iter()
+            .filter(|it| leader(it) == leader(group)),
+    );
+    let members = hotspare_units::membership::gated(&groups).into_values();
+    let mut units = BTreeSet::from_iter(members.flat_map(BTreeMap::into_keys));
+    for group in groups {
+        units.extend(group.units.clone());
+        units.extend(group.replica.iter().map(|it| it.unit.clone()));
+    }
+    units
 }
 
 /// Checks whether a finding about `directory` concerns its name, which is the only kind on the group's own storage.

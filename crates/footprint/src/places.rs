@@ -20,6 +20,7 @@ pub const PASSWD: &str = "/etc/passwd";
 const MACHINE_SPECIFIC: &str = "adjtime crypttab fstab group gshadow hostname hosts hotspare ld.so.cache machine-id \
     machine-info mtab resolv.conf shadow static subgid subuid";
 const UNIT_DIRECTORIES: [&str; 3] = ["/usr/lib/systemd", "/usr/local/lib/systemd", "/lib/systemd"];
+pub const RUNTIME: [&str; 3] = ["/run", "/var/run", "/tmp"];
 const VOLATILE: [&str; 4] = ["/dev", "/proc", "/run", "/sys"];
 const TRANSIENT_DIRECTORIES: [&str; 9] = [
     "log",
@@ -34,14 +35,21 @@ const TRANSIENT_DIRECTORIES: [&str; 9] = [
 ];
 const TRANSIENT_EXTENSIONS: [&str; 4] = ["pid", "lock", "tmp", "cache"];
 /// Directories in which each service or user has a subdirectory.
-const DATA_PARENTS: [&str; 12] = [
+const DATA_PARENTS: [&str; 19] = [
     "/",
     "/home",
     "/opt",
     "/srv",
     "/usr",
     "/usr/local",
+    "/usr/local/bin",
+    "/usr/local/lib",
+    "/usr/local/sbin",
+    "/usr/local/share",
+    "/usr/local/var",
+    "/usr/local/var/lib",
     "/usr/share",
+    "/var/opt",
     "/var",
     "/var/lib",
     "/var/lib/private",
@@ -147,7 +155,8 @@ pub fn data_directory(directory: &Path, mounts: &[PathBuf]) -> Option<PathBuf> {
 /// Checks whether a standby can do without `directory`. Home directories hold the keys for SSH logins.
 pub fn can_replicate(directory: &Path) -> bool {
     !DATA_PARENTS.map(Path::new).contains(&directory)
-        && !is_below(directory, &["/home", "/root", "/usr"])
+        && (directory.starts_with("/usr/local")
+            || !is_below(directory, &["/home", "/root", "/usr"]))
 }
 
 /// Returns where a file that was written in `directory` may be now. Maildirs and other stores stage files in `tmp`.

@@ -53,35 +53,12 @@ pub fn gather(
     for unit in &members {
         let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
         let hints = Hints::gather(&loaded.get(unit), known, scope, &survey)?;
+        let (stored, writable) = directories(unit, &hints, scope);
+        let with_unit = |path: PathBuf| (path.display().to_string(), unit.clone());
+        preview.data.extend(stored.into_iter().map(with_unit));
+        preview.writable.extend(writable.into_iter().map(with_unit));
         add_roots(&mut preview.roots, hints.roots);
         applications.extend(hints.applications);
-
-        let stored = hints
-            .declared
-            .union(&hints.probable)
-            .flat_map(|it| search_data(it, Duration::MAX, scope));
-        let open = written_directories(unit, scope)
-            .into_iter()
-            .map(PathBuf::from);
-        let name = |path: PathBuf| {
-            Some((
-                places::data_directory(&path, &scope.excluded)?
-                    .display()
-                    .to_string(),
-                unit.clone(),
-            ))
-        };
-        preview.data.extend(
-            stored
-                .filter_map(|file| file.parent().map(PathBuf::from))
-                .chain(open)
-                .filter_map(name),
-        );
-        let unreplicated = hints
-            .declared
-            .into_iter()
-            .filter(|it| !mounts.iter().any(|at| Path::new(at).starts_with(it)));
-        preview.writable.extend(unreplicated.filter_map(name));
 
         if !group.addresses.is_empty() {
             preview.warnings.extend(wildcard_warning(unit)?);
@@ -103,6 +80,23 @@ pub fn gather(
             .extend(other_users(group, &mounts, &members)?);
     }
     Ok(preview)
+}
+
+/// Returns the local directories in which `unit` has data, and those that it declares writable.
+pub fn directories(unit: &str, hints: &Hints, scope: &LocalScope) -> (Vec<PathBuf>, Vec<PathBuf>) {
+    let name = |path: PathBuf| places::data_directory(&path, &scope.excluded);
+    let files = hints.declared.union(&hints.probable);
+    let files = files.flat_map(|it| search_data(it, Duration::MAX, scope));
+    let open = written_directories(unit, scope).into_iter();
+    let stored = files
+        .filter_map(|file| file.parent().map(PathBuf::from))
+        .chain(open.map(PathBuf::from));
+    let writable = hints.declared.iter().cloned();
+    let writable = writable.filter(|it| !scope.excluded.iter().any(|at| at.starts_with(it)));
+    (
+        stored.filter_map(name).collect(),
+        writable.filter_map(name).collect(),
+    )
 }
 
 /// Warns of UDP sockets for which the kernel chooses the source address, unless the server does.

@@ -62,6 +62,29 @@ fn packages() -> io::Result<Versions> {
     Ok(lines.lines().filter_map(parse).collect())
 }
 
+/// Returns the packages that provide any of `paths`.
+pub fn owners<'a>(paths: impl IntoIterator<Item = &'a str>) -> io::Result<BTreeSet<String>> {
+    let mut arguments = vec!["-S".to_owned()];
+    arguments.extend(
+        paths
+            .into_iter()
+            .filter(|it| !it.is_empty())
+            .map(String::from),
+    );
+    let found = if arguments.len() > 1 {
+        query(arguments)?
+    } else {
+        String::new()
+    };
+    let lists = found
+        .lines()
+        .filter_map(|line| Some(line.split_once(": ")?.0));
+    Ok(lists
+        .flat_map(|it| it.split(", "))
+        .map(String::from)
+        .collect())
+}
+
 fn digest(program: &Path, scope: &LocalScope) -> Option<String> {
     let is_program =
         (places::is_content(program) || program.starts_with("/usr")) && scope.is_direct(program);
@@ -137,6 +160,9 @@ pub fn differences(theirs: &Versions, scope: &LocalScope) -> io::Result<Vec<Stri
     let own = packages()?;
     let compare = |(name, version): (&String, &String)| {
         match own.get(name) {
+        _ if name.starts_with('/') && scope.contains(Path::new(name)) && !Path::new(name).exists() => {
+            Some(format!("the program {name} is missing (install it, or copy it with rsync -aR)"))
+        }
         _ if name.starts_with('/') => (version.starts_with(ARCH) && digest(Path::new(name), scope).as_ref() != Some(version))
             .then(|| format!("the program {name} differs (install the same one)")),
         Some(own) => (own != version).then(|| format!("{name} has version {own} instead of {version} (apt install {name}, on the older node)")),

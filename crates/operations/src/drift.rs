@@ -1,8 +1,11 @@
 //! `hotspare drift`: show, copy or accept the differences between the candidates' files.
 
+mod ages;
 mod follow;
+mod programs;
 
 use crate::file_copy::{FileCopy, check_start};
+use ages::Ages;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::refuse;
@@ -147,6 +150,10 @@ struct Comparison<'a> {
     differences: BTreeMap<String, BTreeSet<u64>>,
     /// The unreplicated directories, each with an example of its data.
     data: BTreeMap<String, String>,
+    /// Those of them that belong to a database outside the group, each with its unit and a node that has used it.
+    databases: BTreeMap<String, (String, &'a str)>,
+    /// How the programs differ.
+    programs: Vec<String>,
     /// The nodes on which the last rehearsal has failed, each with the cause.
     failed_rehearsals: BTreeMap<&'a String, String>,
     /// Why the findings may be incomplete.
@@ -165,6 +172,7 @@ impl<'a> Comparison<'a> {
             .collect();
         let mut accepted = Vec::new();
         let mut data = BTreeMap::new();
+        let mut databases = BTreeMap::new();
         let mut failed_rehearsals = BTreeMap::new();
         let mut limitations = Vec::new();
 
@@ -191,13 +199,18 @@ impl<'a> Comparison<'a> {
                     .filter(|_| args.paths.is_empty())
                     .map(|it| (node, it)),
             );
+            for (directory, unit) in footprint.databases {
+                databases.entry(directory).or_insert((unit, node.as_str()));
+            }
             accepted.push(footprint.accepted);
         }
         data.retain(|directory, _| is_chosen(directory));
 
         let whole = Vec::from_iter(roots.iter().filter(|it| *it.1 > 0).map(|it| it.0.clone()));
         let mut entries = scan_nodes(group, None, roots)?;
-        add_synced_files(group, &mut entries, is_chosen, &mut limitations)?;
+        let trees = list_trees(group)?;
+        add_synced_files(group, &trees, &mut entries, is_chosen, &mut limitations)?;
+        let programs = programs::differences(group, &trees)?;
         let mut differences = BTreeMap::new();
         for path in entries.values().flat_map(Entries::keys) {
             let fingerprints: BTreeSet<u64> = entries
@@ -218,6 +231,8 @@ impl<'a> Comparison<'a> {
             whole,
             differences,
             data,
+            databases,
+            programs,
             failed_rehearsals,
             limitations,
         })
@@ -249,11 +264,16 @@ impl<'a> Comparison<'a> {
     /// Prints the findings, and returns whether there are none.
     fn show(&self, config: &Config) -> Result<bool> {
         let name = &self.group.name;
+        let ages = Ages::read(self.group, self.differences.keys().cloned().collect());
         for path in self.differences.keys() {
             say!("{name}: {path} differs");
-            self.entries
-                .iter()
-                .for_each(|(node, entries)| say!("  {node}: {}", describe(entries.get(path))));
+            for (node, entries) in &self.entries {
+                say!(
+                    "  {node}: {}{}",
+                    describe(entries.get(path)),
+                    ages.mark(node, path)
+                );
+            }
             if !self.args.paths.is_empty() {
                 self.show_content(path)?;
             }
@@ -279,7 +299,13 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        if self.differences.is_empty() {
+        let programs = &self.programs[..if self.args.paths.is_empty() {
+            self.programs.len()
+        } else {
+            0
+        }];
+        programs.iter().for_each(|it| say!("{name}: {it}"));
+        if self.differences.is_empty() && programs.is_empty() {
             let count = self
                 .entries
                 .values()
@@ -287,7 +313,7 @@ impl<'a> Comparison<'a> {
                 .collect::<BTreeSet<_>>()
                 .len();
             say!("{name}: no unexpected differences in {count} files and directories");
-        } else {
+        } else if !self.differences.is_empty() {
             say!(
                 "Name a path to see its content. Add --copy-from NODE or --accept to resolve the differences."
             );
@@ -300,11 +326,10 @@ impl<'a> Comparison<'a> {
                 "  Correct the cause and run `hotspare rehearse {name}`, or run: hotspare drift --group {name} --accept"
             );
         }
-        Ok(
-            self.differences.is_empty()
-                && self.data.is_empty()
-                && self.failed_rehearsals.is_empty(),
-        )
+        Ok(self.differences.is_empty()
+            && programs.is_empty()
+            && self.data.is_empty()
+            && self.failed_rehearsals.is_empty())
     }
 
     /// Prints the unreplicated directories, each with its fixes.
@@ -331,7 +356,15 @@ impl<'a> Comparison<'a> {
                 continue;
             }
 
-            say!("{name}: the data in {directory} is not replicated, for example {example}");
+            let database = self.databases.get(directory);
+            match database {
+                Some((unit, node)) => say!(
+                    "{name}: it uses the database {unit} on {node}, which does not fail over with it"
+                ),
+                None => {
+                    say!("{name}: the data in {directory} is not replicated, for example {example}")
+                }
+            }
             let has_mount = self
                 .group
                 .mounts()
@@ -339,6 +372,14 @@ impl<'a> Comparison<'a> {
             if independent.contains(directory) {
                 say!(
                     "  It belongs to a group that fails over separately. Colocate the groups with `follows`."
+                );
+            } else if let Some((unit, node)) = database {
+                let nodes = config.active_nodes().map(|it| it.name.clone());
+                let units = [unit].into_iter().chain(self.group.units.first());
+                let words = nodes.chain(units.map(|it| format!("--unit {}", shell_quote(it))));
+                say!(
+                    "  To add it, run: hotspare setup {} --data {quoted} --group {name} --copy-from {node}",
+                    Vec::from_iter(words).join(" ")
                 );
             } else if places::can_replicate(Path::new(directory)) && !has_mount {
                 let volume = choose_volume_name(name, directory, &mut taken);
@@ -498,31 +539,33 @@ impl<'a> Comparison<'a> {
     }
 }
 
+/// Returns the `sync-path` files and the programs of each node. A release before 0.6.0 has neither.
+fn list_trees(group: &Group) -> Result<BTreeMap<&str, Tree>> {
+    let mut trees = BTreeMap::new();
+    for node in &group.candidates {
+        match Node::ssh(node).footprint(&group.name, FootprintAction::List, None) {
+            Err(error) if error.exit == Exit::Usage => return Ok(BTreeMap::new()),
+            tree => trees.insert(node.as_str(), tree?),
+        };
+    }
+    Ok(trees)
+}
+
 /// Adds the chosen `sync-path` files of each node, and notes what keeps them from following.
 fn add_synced_files(
     group: &Group,
+    trees: &BTreeMap<&str, Tree>,
     entries: &mut BTreeMap<&str, Entries>,
     is_chosen: impl Fn(&str) -> bool,
     notes: &mut Vec<String>,
 ) -> Result {
     let name = &group.name;
-    let mut trees: BTreeMap<&str, Tree> = BTreeMap::new();
-    for node in group
-        .candidates
-        .iter()
-        .filter(|_| !group.sync_paths.is_empty())
-    {
-        trees.insert(
-            node,
-            Node::ssh(node).footprint(name, FootprintAction::List, None)?,
-        );
-    }
     let is_listed = |path: &str| {
         trees
             .values()
             .all(|it| places::is_below(Path::new(path), &it.roots))
     };
-    for (node, tree) in &trees {
+    for (node, tree) in trees.iter().filter(|_| !group.sync_paths.is_empty()) {
         notes.extend(
             tree.refused
                 .iter()
@@ -544,7 +587,10 @@ fn add_synced_files(
             let found: Vec<String> = Node::ssh(node).footprint(
                 name,
                 FootprintAction::Obstacles {
-                    tree: theirs.clone(),
+                    tree: Tree {
+                        versions: Default::default(),
+                        ..theirs.clone()
+                    },
                 },
                 None,
             )?;

@@ -6,11 +6,14 @@ use hotspare_daemon::{say, say_error, shell_quote, strip_controls};
 use hotspare_footprint::copy::{self, ancestors};
 use hotspare_footprint::files::fingerprint;
 use hotspare_node::edit::parse;
+use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{
     Accepted, Agreed, Entries, Footprint, FootprintAction, Preview, Replacement, Tree,
 };
+use hotspare_protocol::volume::{Account, Accounts};
 use hotspare_remote::{Node, RemoteError};
+use hotspare_ui::detail;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +23,8 @@ pub struct FileCopy {
     source: String,
     /// The change for each node.
     changes: BTreeMap<String, Vec<Replacement>>,
+    /// The accounts that each node lacks.
+    pub accounts: BTreeMap<String, Accounts>,
     /// The lines for the plan.
     pub summary: String,
     pub problems: Vec<String>,
@@ -32,13 +37,21 @@ impl FileCopy {
             draft: None,
             source: source.into(),
             changes: BTreeMap::new(),
+            accounts: BTreeMap::new(),
             summary: String::new(),
             problems: Vec::new(),
         }
     }
 
-    /// Plans to give `targets` the `sync-path` files of a group in `draft`. If it has none, `source` chooses them.
-    pub fn prepare(draft: &str, group: &Group, source: &str, targets: &[String]) -> Result<Self> {
+    /// Plans to give `targets` the `sync-path` files of a group in `draft`. If it has none, or with `adds_paths`,
+    /// `source` chooses them.
+    pub fn prepare(
+        draft: &str,
+        group: &Group,
+        source: &str,
+        targets: &[String],
+        adds_paths: bool,
+    ) -> Result<Self> {
         let name = &group.name;
         ensure!(
             group.candidates.iter().any(|it| it == source),
@@ -47,7 +60,7 @@ impl FileCopy {
         );
         let mut copy = Self::new(group, source);
         copy.draft = Some(draft.into());
-        if group.sync_paths.is_empty() {
+        if adds_paths || group.sync_paths.is_empty() {
             copy.choose_paths(&[])?;
         }
         copy.add_synced_files(targets)?;
@@ -149,7 +162,60 @@ impl FileCopy {
         Ok(self.request(node, action)?)
     }
 
-    fn check_obstacles(&mut self, node: &str, tree: Tree) -> Result {
+    /// Plans to create the accounts that `node` lacks for the service and for `tree`. A release before 0.7.0 cannot.
+    fn add_accounts(&mut self, node: &str, tree: &Tree) -> Result<Accounts> {
+        let entries = tree.entries.values().chain(tree.parents.values());
+        let owners = entries.flat_map(|it| {
+            [
+                Account::User(it.user.clone()),
+                Account::Group(it.group.clone()),
+            ]
+        });
+        let describe = FootprintAction::Accounts {
+            owners: owners.collect(),
+        };
+        let missing = self.request(&self.source, describe).and_then(|accounts| {
+            self.request(
+                node,
+                FootprintAction::CreateAccounts {
+                    accounts,
+                    dry_run: true,
+                },
+            )
+        });
+        let missing: Accounts = match missing {
+            Err(error) if error.exit == Exit::Usage => Accounts::default(),
+            result => result?,
+        };
+        let users = missing.users.keys().map(|it| format!("user {it}"));
+        let names =
+            Vec::from_iter(users.chain(missing.groups.keys().map(|it| format!("group {it}"))));
+        if !names.is_empty() {
+            self.summary += &format!(
+                "{node}: {} will be created.\n",
+                strip_controls(&names.join(" and "))
+            );
+            self.accounts.insert(node.into(), missing.clone());
+        }
+        Ok(missing)
+    }
+
+    pub fn new_accounts(&self) -> impl Iterator<Item = String> {
+        let all = self.accounts.values();
+        all.flat_map(|it| it.users.keys().chain(it.groups.keys()))
+            .cloned()
+    }
+
+    fn check_obstacles(&mut self, node: &str, mut tree: Tree) -> Result {
+        let new = self.add_accounts(node, &tree)?;
+        for entry in tree.entries.values_mut() {
+            if new.users.contains_key(&entry.user) {
+                entry.user = "root".into();
+            }
+            if new.groups.contains_key(&entry.group) {
+                entry.group = "root".into();
+            }
+        }
         let obstacles: Vec<String> = match self.request(node, FootprintAction::Obstacles { tree }) {
             Err(error) if error.exit == Exit::Usage => Vec::new(), // a release before 0.6.0
             result => result?,
@@ -161,6 +227,7 @@ impl FileCopy {
 
     fn add(&mut self, node: &str, mut steps: Vec<Replacement>) -> Result {
         let source = &self.source;
+        let mut by_verb: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for Replacement { path, old, new, .. } in &steps {
             if old.iter().chain(new).any(|entry| entry.has_acl) {
                 self.problems.push(format!(
@@ -173,7 +240,21 @@ impl FileCopy {
                 (_, None) => "removed",
                 _ => "replaced",
             };
-            self.summary += &format!("{node}: {} will be {verb}.\n", strip_controls(path));
+            by_verb.entry(verb).or_default().push(strip_controls(path));
+        }
+        for (verb, mut paths) in by_verb {
+            if !detail::is_shown() && paths.len() > 2 {
+                paths = vec![format!(
+                    "{} and {} more (see -v)",
+                    paths[0],
+                    paths.len() - 1
+                )];
+            }
+            self.summary.extend(
+                paths
+                    .iter()
+                    .map(|path| format!("{node}: {path} will be {verb}.\n")),
+            );
         }
 
         let files = Vec::from_iter(steps.iter_mut().filter(|step| step.digest().is_some()));
@@ -225,10 +306,24 @@ impl FileCopy {
     }
 
     pub fn run(&self) -> Result {
+        hotspare_cluster::begin_changes();
+        for (node, accounts) in self.accounts.clone() {
+            self.call::<Accounts>(
+                &node,
+                FootprintAction::CreateAccounts {
+                    accounts,
+                    dry_run: false,
+                },
+            )?;
+        }
         for (node, steps) in &self.changes {
             let backups = self
                 .install(node, steps)
                 .help("Correct the cause, and repeat the command.")?;
+            if !detail::is_shown() && backups.len() > 1 {
+                say!("{node}: the previous files are kept in {FOOTPRINT_STATE}/backup");
+                continue;
+            }
             for backup in backups {
                 say!(
                     "{node}: the previous file is kept as {}",

@@ -13,6 +13,7 @@ mod layout;
 mod options;
 mod pair;
 mod probes;
+mod proposal;
 mod render;
 pub(crate) mod rollout;
 
@@ -31,7 +32,7 @@ use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
-use hotspare_remote::{Facts, identify};
+use hotspare_remote::{Facts, Node, identify};
 use hotspare_ui::args::{Confirmation, Setup};
 use hotspare_wire::Key;
 use layout::{Layout, plan};
@@ -54,7 +55,17 @@ pub fn run(args: Setup) -> Result<Exit> {
     }
 
     let cluster = SshCluster::default();
+    if !options.args.verbose {
+        hotspare_ui::detail::hide();
+    }
     let mut all = gather_facts(options)?;
+    options.keep_witnesses(&all);
+    copy::resolve_source(options, &all)?;
+    if proposal::offer(options, &all)? {
+        for (name, facts) in &mut all {
+            *facts = Node::ssh(name).facts(&options.facts_request())?;
+        }
+    }
     copy::add_local_units(options, &mut all)?;
     if options.args.adopt {
         options.adoption = Some(adopt::Adoption::check(&cluster, options, &mut all)?);
@@ -156,6 +167,7 @@ fn create(
         return Ok(Exit::Done);
     }
 
+    hotspare_cluster::begin_changes();
     preparation.run()?;
     // Repeating the command on a running cluster must not hide what has happened since.
     if !all[&plan.candidates[0]].runs {
@@ -228,7 +240,9 @@ fn gather_facts(options: &mut SetupOptions) -> Result<FactsByNode> {
     let mut all = FactsByNode::new();
     let mut problems = Vec::new();
     for destination in &mut options.args.nodes {
-        say_error!("hotspare: checking {destination}");
+        if hotspare_ui::detail::is_shown() {
+            say_error!("hotspare: checking {destination}");
+        }
         match identify(destination, &request) {
             Ok((name, _)) if all.contains_key(&name) => problems.push(format!(
                 "{destination}: another node also has the host name {name}; set a unique one \
@@ -284,7 +298,9 @@ fn check(text: &str, all: &FactsByNode, preparation: &copy::Preparation) -> Resu
             problems_on(name, text)
                 .iter()
                 .filter(|line| {
-                    all[name].local_units.len() == most_local || !preparation.may_solve(line)
+                    let is_prepared = all[name].local_units.len() == most_local
+                        && !preparation.creates_accounts(name);
+                    is_prepared || !preparation.may_solve(line)
                 })
                 .map(|line| format!("{name}: {line}")),
         );

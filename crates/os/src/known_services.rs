@@ -15,6 +15,37 @@ pub const INTERPRETERS: [&str; 7] = [
     "bash", "docker", "java", "perl", "php", "python3", "systemd",
 ];
 
+/// The names of database servers and of their units.
+pub const DATABASES: [&str; 14] = [
+    "clickhouse",
+    "clickhouse-server",
+    "couchdb",
+    "elasticsearch",
+    "firebird",
+    "influxd",
+    "mariadb",
+    "mariadbd",
+    "mongod",
+    "mysqld",
+    "opensearch",
+    "postgres",
+    "postgresql",
+    "postmaster",
+];
+/// The ports of services of which every machine has its own: SSH, a mail relay, a resolver, a logger and a cache.
+pub const HOST_PORTS: [u16; 6] = [22, 25, 53, 514, 6379, 11211];
+/// How the names of such services begin.
+const HOST_SERVICES: &str = "NetworkManager auditd avahi chrony clamav console- container cron dbus docker exim fail2ban \
+    getty libvirt memcached nscd nslcd ntp podman polkit postfix redis rpc rsyslog serial-getty ssh sssd syslog systemd \
+    user@ valkey winbind";
+
+/// Checks whether a unit or directory `name` is that of a service which belongs to the machine.
+#[must_use]
+pub fn is_host_service(name: &str) -> bool {
+    let mut prefixes = HOST_SERVICES.split_whitespace();
+    prefixes.any(|it| name.starts_with(it))
+}
+
 /// Below /var/lib, these hold the files of containers, whose user IDs have another meaning.
 pub const CONTAINER_STORES: [&str; 7] = [
     "docker",

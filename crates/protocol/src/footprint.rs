@@ -1,5 +1,6 @@
 //! The requests of `hotspare drift` and `hotspare rehearse`, and their results.
 
+use super::volume::{Account, Accounts};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +54,19 @@ pub enum FootprintAction {
     /// Returns why this node cannot take the files of another. Read-only.
     Obstacles {
         tree: Tree,
+    },
+    /// Returns these [`Accounts`], and the others that the group uses. Read-only. Release 0.6.0 lacks it.
+    Accounts {
+        owners: BTreeSet<Account>,
+    },
+    /// Creates the accounts that are missing, and returns them. Release 0.6.0 lacks it.
+    CreateAccounts {
+        accounts: Accounts,
+        dry_run: bool,
+    },
+    /// Returns when each path was modified, in seconds since 1970. Read-only. Release 0.6.0 lacks it.
+    Modified {
+        paths: Vec<String>,
     },
     /// Stores the key and the files that these nodes share. Returns the key, which is generated if there is none.
     Pair {
@@ -129,6 +143,9 @@ pub struct Footprint {
     pub roots: Roots,
     /// The local directories with lasting data, each with one of its files. Accepted ones are left out.
     pub data: BTreeMap<String, String>,
+    /// The units of the local databases that the group uses, by their directories.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub databases: BTreeMap<String, String>,
     pub accepted: Accepted,
     /// Why the observations are incomplete, and what follows from that.
     pub limitation: Option<String>,
@@ -148,6 +165,35 @@ pub struct Preview {
     /// What a standby should copy from this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sync_paths: Vec<String>,
+}
+
+/// The units of an application in start order, and its unreplicated directories.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Application {
+    pub units: Vec<Part>,
+    pub data: Vec<Part>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Part {
+    pub name: String,
+    /// Why it belongs to the application, unless the user has named it.
+    pub reason: Option<String>,
+    /// The unit that uses a directory.
+    pub user: Option<String>,
+    /// Nothing shows that the application uses this database.
+    pub is_guess: bool,
+}
+
+impl Part {
+    pub fn new(name: &str, reason: Option<String>) -> Part {
+        Part {
+            name: name.into(),
+            reason,
+            user: None,
+            is_guess: false,
+        }
+    }
 }
 
 /// The findings that an operator has declared to be intended.

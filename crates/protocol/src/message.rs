@@ -42,6 +42,11 @@ pub enum NodeRequest {
     Key,
     /// Returns a [`super::adoption::Predecessor`]. Read-only.
     Predecessor,
+    /// Returns the [`super::footprint::Application`] with these units, whose files may be copied. Read-only.
+    Application {
+        units: Vec<String>,
+        copies: bool,
+    },
     /// Returns the active configuration, or an empty string.
     Read,
     /// Lists the groups for which the node is primary, one per line.

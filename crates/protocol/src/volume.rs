@@ -221,6 +221,25 @@ pub enum Account {
     Group(String),
 }
 
+/// Local users, and the ids of local groups, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accounts {
+    pub users: BTreeMap<String, UserEntry>,
+    pub groups: BTreeMap<String, u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserEntry {
+    pub uid: u32,
+    pub group: String,
+    pub other_groups: Vec<String>,
+    pub comment: String,
+    pub home: String,
+    pub shell: String,
+    /// The modes of its home, log and cache directories.
+    pub directories: BTreeMap<String, u32>,
+}
+
 /// A service's data and configuration on one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DataFacts {
@@ -232,6 +251,9 @@ pub struct DataFacts {
     /// The number of files and directories in them.
     #[serde(default)]
     pub entries: u64,
+    /// The space that is left for a backing file.
+    #[serde(default)]
+    pub free: u64,
     /// The owners of the data, and the accounts that the units run as.
     pub accounts: BTreeSet<Account>,
     /// A digest of each unit file and configuration file, by path.

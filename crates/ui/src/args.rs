@@ -423,7 +423,8 @@ pub struct Setup {
     /// Program that makes the provider deliver the addresses to the node that runs it.
     #[arg(long, value_name = "PROGRAM", requires = "address")]
     pub attach: Option<String>,
-    /// Unit to make highly available, for example nginx.service. Repeat in start order.
+    /// Unit to make highly available, for example nginx.service. Repeat in start order. Given the main unit of an
+    /// application, the command proposes the other units and the directories.
     #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database"])]
     pub units: Vec<String>,
     /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
@@ -469,6 +470,9 @@ pub struct Setup {
     /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
+    /// Show every file, configuration line and step.
+    #[arg(short, long)]
+    pub verbose: bool,
 }
 
 #[derive(Debug, clap::Args)]

@@ -2,6 +2,7 @@
 
 pub mod args;
 pub mod color;
+pub mod detail;
 pub mod diff;
 pub mod format;
 pub mod progress;

@@ -23,7 +23,7 @@ impl ProgressBar {
     pub fn set(&mut self, percent: u64) {
         let percent = percent.min(100);
         let step = Some(if self.terminal { percent } else { percent / 25 });
-        if step <= self.shown {
+        if step <= self.shown || !self.terminal && percent < 100 && !crate::detail::is_shown() {
             return;
         }
         self.shown = step;

@@ -30,7 +30,8 @@ const SPARE_IDS: std::ops::Range<u32> = 500..900;
 /// Login accounts and root are never changed.
 const SYSTEM_IDS: std::ops::Range<u32> = 1..1000;
 /// Where an id can only mean a local account. Elsewhere, a file may belong to a container or to another host's backup.
-const SYSTEM_DIRECTORIES: [&str; 10] = [
+const SYSTEM_DIRECTORIES: [&str; 11] = [
+    hotspare_os::paths::FOOTPRINT_STATE,
     "/etc",
     "/usr",
     "/run",
@@ -109,6 +110,11 @@ pub fn running_users(group: &Group) -> Result<Vec<Account>> {
     Ok(users.into_keys().map(Account::User).collect())
 }
 
+/// Checks whether the account database has a name or an id.
+pub fn exists(database: &str, key: &str) -> bool {
+    process::output("getent", &[database, "--", key]).is_some()
+}
+
 /// Changes the accounts and their files, and describes each change. It stops this node's own instance of the service.
 pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec<String>> {
     let running = units::running_with_dependents(&group.units);
@@ -123,9 +129,23 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
                 }
                 _ => None,
             });
-        let is_known =
-            |id: u32| process::output("getent", &[database.name, &id.to_string()]).is_some();
-        for (name, change) in database.plan(database.read()?, &wanted.collect(), is_known)? {
+        let is_known = |id: u32| exists(database.name, &id.to_string());
+        let (mut local, wanted): (Ids, Ids) = (database.read()?, wanted.collect());
+        // The command creates these before it aligns the ids, with their own id if that is free.
+        let missing = Vec::from_iter(
+            wanted
+                .keys()
+                .filter(|it| dry_run && !local.contains_key(*it) && !exists(database.name, it)),
+        );
+        for name in &missing {
+            let mut ids = [wanted[*name]].into_iter().chain(SPARE_IDS);
+            let free = ids.find(|id| !local.values().any(|it| it == id) && !is_known(*id));
+            local.extend(free.map(|id| (name.to_string(), id)));
+        }
+        for (name, change) in database.plan(local, &wanted, is_known)? {
+            if missing.contains(&&name) {
+                continue;
+            }
             for id in [change.from, change.to] {
                 problems.extend(
                     database

@@ -23,12 +23,7 @@ const RESIZE_TIMEOUT: Duration = Duration::from_secs(30);
 const HEADROOM: u64 = 16 << 20;
 
 pub fn ensure_free_space(path: &str, needed: u64) -> Result {
-    let stats = Path::new(path)
-        .ancestors()
-        .find_map(|dir| nix::sys::statvfs::statvfs(dir).ok());
-    let free = stats
-        .map_or(0, |stats| stats.blocks_available() * stats.fragment_size())
-        .saturating_sub(HEADROOM);
+    let free = free_space(path);
     if free < needed {
         fail!(
             No,
@@ -38,6 +33,15 @@ pub fn ensure_free_space(path: &str, needed: u64) -> Result {
         );
     }
     Ok(())
+}
+
+/// Returns the space that a new file at `path` may take.
+pub fn free_space(path: &str) -> u64 {
+    let mut directories = Path::new(path).ancestors();
+    let stats = directories.find_map(|dir| nix::sys::statvfs::statvfs(dir).ok());
+    stats
+        .map_or(0, |stats| stats.blocks_available() * stats.fragment_size())
+        .saturating_sub(HEADROOM)
 }
 
 /// Fails if a file at `path` would be kept in memory, or where the system deletes old files.

@@ -9,6 +9,7 @@ mod disk;
 pub mod drbd;
 mod export;
 mod image;
+pub mod new_accounts;
 pub mod ownership;
 mod probe;
 mod rsync;

@@ -26,13 +26,9 @@ pub const DEPTH_MAX: u8 = 6;
 pub fn inspect(group: &Group, directories: &[&str]) -> DataFacts {
     let mut facts = DataFacts {
         running: running_with_dependents(&group.units),
+        accounts: named_accounts(group),
         ..DataFacts::default()
     };
-    for unit in Unit::read_all(&group.units).unwrap_or_default() {
-        let account = |key| Some(unit.value::<String>(key)).filter(|name| !name.is_empty());
-        facts.accounts.extend(account("User").map(Account::User));
-        facts.accounts.extend(account("Group").map(Account::Group));
-    }
 
     for path in declared_files(&LoadedUnits::default(), &group.units, directories) {
         digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
@@ -43,6 +39,22 @@ pub fn inspect(group: &Group, directories: &[&str]) -> DataFacts {
             .any(|dir| Path::new(path).starts_with(dir))
     });
     facts
+}
+
+/// Returns the accounts that the group's units, and the jobs of its timers, are set to run as.
+pub fn named_accounts(group: &Group) -> BTreeSet<Account> {
+    let loaded = LoadedUnits::query(&group.units);
+    let jobs = group
+        .units
+        .iter()
+        .flat_map(|it| loaded.get(it).list(&["Triggers"]));
+    let mut accounts = BTreeSet::new();
+    for unit in jobs.chain(group.units.clone()).map(|it| loaded.get(&it)) {
+        let account = |key| Some(unit.value::<String>(key)).filter(|name| !name.is_empty());
+        accounts.extend(account("User").map(Account::User));
+        accounts.extend(account("Group").map(Account::Group));
+    }
+    accounts
 }
 
 /// Lists the unit files, the paths under /etc that the units refer to, and those named after a unit or a data directory.
@@ -151,16 +163,26 @@ pub fn resolve_id(account: &Account) -> Option<u32> {
     })
 }
 
-/// Stops the group's units, and returns those that were running.
+/// Stops the group's units in reverse order, and returns those that were running. Outside the group, systemd does not
+/// know that order.
 pub fn stop_units(group: &Group) -> Result<Vec<String>> {
     let units = running_with_dependents(&group.units);
-    systemctl::run_all("stop", &units).map(|()| units)
+    for unit in units.iter().rev() {
+        systemctl::run("stop", unit)?;
+    }
+    Ok(units)
 }
 
 /// Starts units outside a cluster.
 pub fn start_units(units: &[String]) -> Result {
     let _ = systemctl::run_all("reset-failed", units);
-    systemctl::run_all("start", units)
+    // A socket cannot start after its service.
+    let (sockets, others): (Vec<_>, Vec<_>) = units.iter().partition(|it| it.ends_with(".socket"));
+    let results = sockets
+        .into_iter()
+        .chain(others)
+        .map(|unit| systemctl::run("start", unit));
+    Vec::from_iter(results).into_iter().collect()
 }
 
 /// Checks that units which were just started do not fail right away.

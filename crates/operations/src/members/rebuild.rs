@@ -34,7 +34,7 @@ impl Rebuild {
         };
         let mut problems = Vec::new();
         for group in parse(text)?.groups_of(node).filter(|it| !it.is_lock()) {
-            let copy = FileCopy::prepare(text, group, source, &[node.into()])?;
+            let copy = FileCopy::prepare(text, group, source, &[node.into()], false)?;
             rebuild.summary += &copy.summary;
             problems.extend(copy.problems.clone());
             rebuild.copies.push(copy);
@@ -55,6 +55,11 @@ impl Rebuild {
         let mut volume = ClusterVolume::read(cluster, text, name)?;
         let options = DataOptions {
             align_ids: true,
+            new_accounts: self
+                .copies
+                .iter()
+                .flat_map(FileCopy::new_accounts)
+                .collect(),
             ..DataOptions::default()
         };
         let mut checked = Migration::check(cluster, volume.clone(), &volume.primary()?, &options)?;

@@ -14,10 +14,12 @@ pub struct Preparation {
     copy: Option<FileCopy>,
     /// The units that a standby gets only with the copy.
     pub new_units: Vec<String>,
+    /// A group that has `sync-path` lines gains parts, which need more.
+    pub adds_paths: bool,
 }
 
-/// Counts the source's own unit files as installed on the nodes that will get them.
-pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
+/// Replaces the value of `--copy-from` with the name of its node.
+pub fn resolve_source(options: &mut SetupOptions, all: &FactsByNode) -> Result {
     let args = &mut options.args;
     let Some(source) = &mut args.copy_from else {
         return Ok(());
@@ -33,12 +35,39 @@ pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Res
     if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("sync-path")) {
         refuse!("{node} has a release without --copy-from; upgrade it");
     }
+    Ok(())
+}
 
-    let local = all[name].local_units.clone();
-    let is_undecided =
-        args.witnesses.is_empty() && all.len() > 2 && local.len() == all[name].installed.len();
+/// Checks whether the units of `--copy-from` could be copied to every node, so that none is left to be the witness.
+fn could_copy_everywhere(options: &SetupOptions, all: &FactsByNode) -> bool {
+    let args = &options.args;
+    let source = args.copy_from.as_ref().map(|name| &all[name]);
+    args.witnesses.is_empty()
+        && all.len() > 2
+        && source.is_some_and(|it| it.local_units.len() == it.installed.len())
+}
+
+/// Suggests a witness if nothing shows which node is meant to be the standby.
+pub fn undecided_witness(options: &SetupOptions, all: &FactsByNode) -> Option<String> {
     let has_standby = all.values().filter(|it| !it.installed.is_empty()).count() > 1;
-    if is_undecided && !has_standby {
+    let args = &options.args;
+    let last = args
+        .nodes
+        .iter()
+        .rfind(|it| Some(*it) != args.copy_from.as_ref());
+    last.filter(|_| could_copy_everywhere(options, all) && !has_standby)
+        .cloned()
+}
+
+/// Counts the source's own unit files as installed on the nodes that will get them.
+pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
+    let args = &options.args;
+    let Some(name) = &args.copy_from else {
+        return Ok(());
+    };
+    let local = all[name].local_units.clone();
+    let is_undecided = could_copy_everywhere(options, all);
+    if undecided_witness(options, all).is_some() {
         refuse!(
             "any node could get the units of {name}; name the one that only votes with --witness"
         );
@@ -70,7 +99,8 @@ pub fn plan(options: &mut SetupOptions, all: &FactsByNode, draft: &str) -> Resul
     };
     let args = &mut options.args;
     let first = &group.candidates[0];
-    let prepare = |source| FileCopy::prepare(draft, &group, source, &group.candidates);
+    let adds_paths = options.preparation.adds_paths;
+    let prepare = |source| FileCopy::prepare(draft, &group, source, &group.candidates, adds_paths);
     let may_offer = is_interactive()
         && !args.yes
         && !args.dry_run
@@ -89,6 +119,7 @@ pub fn plan(options: &mut SetupOptions, all: &FactsByNode, draft: &str) -> Resul
         copy = answer.to_lowercase().starts_with('y').then_some(offer);
     }
     args.data.align_ids |= copy.is_some();
+    args.data.new_accounts = copy.iter().flat_map(FileCopy::new_accounts).collect();
     options.preparation.copy = copy;
     Ok(())
 }
@@ -107,6 +138,17 @@ impl Preparation {
         self.copy.is_some()
             && (finding.contains(CANNOT_START)
                 || self.new_units.iter().any(|it| finding.contains(it)))
+    }
+
+    pub fn creates_accounts(&self, node: &str) -> bool {
+        self.copy
+            .as_ref()
+            .is_some_and(|it| it.accounts.contains_key(node))
+    }
+
+    /// Checks whether a standby gains units or accounts, without which it fails the checks of a new configuration.
+    pub fn changes_standbys(&self) -> bool {
+        !self.new_units.is_empty() || self.copy.as_ref().is_some_and(|it| !it.accounts.is_empty())
     }
 
     /// Fails with the obstacles of the copy and those of `other` together.

@@ -1,124 +1,150 @@
-//! `hotspare setup --group`: adds a service to a running cluster.
-//!
-//! A group with `--data` is added in two steps, so that it never runs on a node without the data. It starts with the
-//! source as its only candidate, and gains the others together with its volume.
+//! `hotspare setup` in a running cluster: adds a group, or adds units and directories to one.
 
 use super::render::{render_group, render_plan};
-use super::{FactsByNode, Findings, Layout, SetupOptions};
+use super::{FactsByNode, Findings, Layout, SetupOptions, VOLUME};
 use hotspare_cluster::lines::Line;
-use hotspare_cluster::migration::Migration;
-use hotspare_cluster::procedure::{Cluster, service_failure};
+use hotspare_cluster::migration::interrupted_source;
+use hotspare_cluster::procedure::{Cluster, Plan, service_failure};
 use hotspare_cluster::refuse;
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::{volume_add, volume_config};
-use hotspare_config::{Group, PATH};
+use hotspare_config::{Config, Group, PATH};
+use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::say;
 use hotspare_node::edit::{edited, parse};
 use hotspare_os::prelude::*;
-use hotspare_protocol::volume::VolumeAction;
-use hotspare_ui::args::Confirmation;
+use hotspare_ui::args::{Confirmation, DataOptions};
+use hotspare_volume_steps::directories::data_directories;
+use std::path::Path;
 
-/// Returns the configuration of a running cluster, if `--group` names another group than it was created with.
+/// Returns the configuration of a running cluster that the options add something to.
 pub fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a str> {
-    let name = options
-        .args
-        .group
-        .group
-        .as_ref()
-        .filter(|_| options.args.database.is_none())?;
-    let mut texts = all
-        .values()
-        .filter(|facts| facts.runs)
-        .filter_map(|facts| facts.text.as_deref());
-    texts.find(|text| parse(text).is_ok_and(|config| config.groups[0].name != *name))
+    let args = &options.args;
+    let running = all.values().filter(|facts| facts.runs);
+    let texts = Vec::from_iter(running.filter_map(|facts| facts.text.as_deref()));
+    let is_established =
+        !args.adopt && texts.len() == all.len() && all.values().any(|it| !it.knows_no_primary);
+    let extends = |text: &&str| {
+        let Ok(config) = parse(text) else {
+            return false;
+        };
+        let first = &config.groups[0];
+        if args
+            .group
+            .group
+            .as_ref()
+            .is_some_and(|it| *it != first.name)
+        {
+            return true;
+        }
+        let Some(group) = options.existing_group(&config).filter(|_| is_established) else {
+            return false;
+        };
+        // Otherwise the command repeats the one that has created the cluster.
+        let has_other_data = config.volume(VOLUME).is_none_or(|(owner, volume)| {
+            let known = data_directories(volume);
+            owner.name != group.name
+                || args
+                    .data
+                    .data
+                    .iter()
+                    .any(|it| !known.contains(&it.as_str()))
+                || texts.iter().any(|it| !is_equivalent(it, text))
+        });
+        args.units.iter().any(|it| !group.units.contains(it))
+            || !args.data.data.is_empty() && has_other_data
+    };
+    texts
+        .iter()
+        .copied()
+        .find(extends)
+        .filter(|_| args.database.is_none())
 }
 
-/// Adds the group, or resumes an interrupted run.
+/// Adds the group or its new parts, or resumes an interrupted run.
 pub fn add(
     cluster: &dyn Cluster,
     options: &mut SetupOptions,
-    mut plan: Layout,
+    mut layout: Layout,
     all: &FactsByNode,
     text: &str,
     confirmation: Confirmation,
 ) -> Result<Exit> {
-    let args = &options.args;
-    let name = &options.group_name().to_owned();
     let configs = Configurations::read(cluster, text, confirmation.dry_run)?;
     let base = &configs.newest;
     let before = parse(base)?;
+    if let Some(group) = options.existing_group(&before) {
+        options.args.group.group = Some(group.name.clone());
+    }
+    let name = &options.group_name().to_owned();
+    let (volume, mut data) = choose_volume(&before, name, &options.args.data);
+    let with_volume = |text: &str| match data.data.is_empty() {
+        true => Ok(text.to_owned()),
+        false => volume_config::add(text, name, &volume, &data),
+    };
+
     let existing = before.group(name);
-    if existing.is_some() {
-        options.check_budget(&before)?;
-        options.check_members(&before)?;
-    } else if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
-        refuse!("{ip} is already in use; release it or choose another address");
-    }
-
-    let has_data = !args.data.data.is_empty();
-    if has_data && existing.is_some_and(|group| !group.volumes.is_empty()) {
-        volume_add::plan(cluster, &configs, base, name, name, &args.data)?
-            .execute(cluster, confirmation)?;
-        return Ok(Exit::Done);
-    }
-
-    // An interrupted run has already chosen the source.
-    plan.candidates
-        .sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
-    let plan = &plan;
-    let without_volume = with_group(base, name, &render_group(options, plan, all))?;
-    if has_data {
-        let draft = volume_config::add(&without_volume, name, name, &args.data)?;
-        super::copy::plan(options, all, &draft)?;
-    } else if existing.is_none() {
-        super::copy::plan(options, all, &without_volume)?;
-    }
-    let SetupOptions {
-        args, preparation, ..
-    } = &*options;
-    let without_volume = preparation.with_paths(without_volume)?;
-    let source = &plan.candidates[0];
-    let mut summary = render_plan(options, plan, all, false) + &preparation.summary();
-
-    let mut draft = without_volume.clone();
-    let mut migration = None;
-    let mut first_step = without_volume.clone();
-    let mut preview = without_volume.clone();
-    let mut stops = Vec::new();
-    if has_data {
-        super::data::ensure_source_runs_all(source, all)?;
-        draft = volume_config::add(&without_volume, name, name, &args.data)?;
-        first_step = restrict_to_source(&without_volume, name, source, existing)?;
-        // With `removed-data`, the other candidates are accepted only together with the volume.
-        if existing.is_some_and(|group| group.removed_data.is_some()) {
-            preview.clone_from(&draft);
+    let text = match existing.filter(|it| !it.is_lock()) {
+        Some(group) => {
+            options.check_budget(&before)?;
+            extend(base, group, options, &mut layout, !data.data.is_empty())?
         }
-        let volume = ClusterVolume::read(cluster, &draft, name)?;
-        stops.extend(
-            plan.candidates[1..]
-                .iter()
-                .map(|node| (node, volume.request(node, VolumeAction::StopUnits))),
-        );
-        summary += &migration
-            .insert(preparation.check_with(Migration::check(cluster, volume, source, &args.data))?)
-            .summary;
-        summary += "The service restarts a second time when its data moves to the volume.\n";
-    } else if existing.is_some() {
-        first_step.clone_from(base);
-        preview.clone_from(base);
-        summary = format!("Group {name} already exists and will be kept.\n");
+        None => {
+            if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
+                refuse!("{ip} is already in use; release it or choose another address");
+            }
+            with_group(base, name, &render_group(options, &layout, all))?
+        }
+    };
+    let draft = with_volume(&text)?;
+    // An interrupted run leaves a lock, and has staged the data.
+    if existing.is_some_and(Group::is_lock)
+        && (data.data.is_empty()
+            || interrupted_source(&ClusterVolume::read(cluster, &draft, &volume)?).is_none())
+    {
+        refuse!("{name} is a lock in {PATH}; choose another name with --group");
     }
-    preparation.check_with(Ok(()))?;
-    // The distribution repeats this check, once the standbys have their units.
-    if preparation.new_units.is_empty() {
-        cluster.preview(&preview)?;
+    let is_unchanged = draft == *base;
+    if !is_unchanged {
+        options.preparation.adds_paths = true;
+        super::copy::plan(options, all, &draft)?;
+    }
+    let preparation = &options.preparation;
+    let text = preparation.with_paths(text)?;
+    let draft = preparation.with_paths(draft)?;
+    data.align_ids = options.args.data.align_ids;
+    data.new_accounts
+        .clone_from(&options.args.data.new_accounts);
+
+    let mut summary = match existing.filter(|it| !it.is_lock()) {
+        Some(_) if is_unchanged => format!("Group {name} already exists and will be kept.\n"),
+        Some(group) => describe_additions(group, &options.args.units),
+        None => render_plan(options, &layout, all, false),
+    };
+    summary += &preparation.summary();
+    let mut plan = Plan::default();
+    let mut migration = None;
+    if data.data.is_empty() {
+        preparation.check_with(Ok(()))?;
+        plan.distribute(base, &text);
+    } else {
+        let checked = volume_add::check(cluster, &configs, &text, name, &volume, &data);
+        let checked = migration.insert(preparation.check_with(checked)?);
+        if !checked.is_committed {
+            ensure_right_source(&checked.source, options, all)?;
+        }
+        plan = volume_add::steps(checked, &configs)?;
+    }
+    // The distribution repeats this check, once the standbys have their files.
+    if !preparation.changes_standbys() {
+        cluster.preview(migration.as_ref().map_or(&text, |it| &it.volume.text))?;
     }
 
     let planned = parse(&draft)?;
     let group = planned.group(name).expect("it was added");
-    let is_new = has_data || existing.is_none();
-    let findings =
-        is_new.then(|| Findings::gather(&draft, group, all, migration.as_ref(), preparation));
+    let findings = (!is_unchanged)
+        .then(|| Findings::gather(&draft, group, all, migration.as_ref(), preparation));
+    summary += &plan.summary;
     summary.extend(findings.iter().map(Findings::summary));
     if !confirmation.approve(&summary)? {
         return Ok(Exit::Done);
@@ -126,60 +152,112 @@ pub fn add(
     preparation.run()?;
     findings.iter().try_for_each(Findings::accept)?;
 
-    // No gate stops the service on the nodes that are not candidates yet.
-    let stopped: Vec<&str> = stops.iter().map(|(node, _)| node.as_str()).collect();
-    stops
-        .iter()
-        .try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))
-        .and_then(|()| cluster.distribute(base, &first_step))
-        .and_then(|()| finish(cluster, options, &first_step, &without_volume))
-        .map_err(|failure| mention_ungated(failure, name, &stopped))?;
-
+    let mut ungated = Vec::from_iter(group.candidates.iter().map(String::as_str));
+    ungated.retain(|node| {
+        migration.as_ref().is_some_and(|it| it.source != *node)
+            && existing.is_none_or(|it| it.is_lock() || it.candidates.len() == 1)
+    });
+    plan.carry_out(cluster)
+        .map_err(|failure| mention_ungated(failure, name, &ungated))?;
+    if migration.is_none()
+        && let Some(failure) = service_failure(cluster, &group.candidates, Some(name))?
+    {
+        return Err(failure.help(
+            "Correct the cause and run the command again, or find the previous revision with: hotspare config list"
+        ));
+    }
     say!("Group {name} is in {PATH} on every node. For details, run: hotspare status");
     super::offer_checks(group);
     Ok(Exit::Done)
 }
 
-/// Waits for the service to start, and then adds its volume and its other candidates if it has data.
-fn finish(
-    cluster: &dyn Cluster,
-    options: &SetupOptions,
-    first_step: &str,
-    without_volume: &str,
-) -> Result {
-    let name = options.group_name();
-    let candidates = parse(first_step)?
-        .group(name)
-        .expect("it was added")
-        .candidates
-        .clone();
-    if let Some(failure) = service_failure(cluster, &candidates, Some(name))? {
-        return Err(failure.help(format!(
-            "Correct the cause and run the command again, or remove group {name} from {PATH} \
-             and run: hotspare push"
-        )));
+/// Returns the volume for the directories that the group lacks. If it lacks none, an interrupted run may have added
+/// its last volume.
+fn choose_volume(config: &Config, name: &str, options: &DataOptions) -> (String, DataOptions) {
+    let volumes = config.group(name).map_or(&[][..], |it| &it.volumes);
+    let mut data = options.clone();
+    data.data.retain(|directory| {
+        let mut mounts = volumes.iter().flat_map(|it| it.mounts());
+        !mounts.any(|it| Path::new(directory).starts_with(&it.mount_point))
+    });
+    let is_named = |it: &&str| options.data.iter().any(|given| given == it);
+    let mut named = volumes.iter().filter(|it| {
+        let directories = data_directories(it);
+        !directories.is_empty() && directories.iter().all(is_named)
+    });
+    if let Some(last) = named.next_back().filter(|_| data.data.is_empty()) {
+        data.data = data_directories(last)
+            .into_iter()
+            .map(String::from)
+            .collect();
+        return (last.name.clone(), data);
     }
-    if options.args.data.data.is_empty() {
-        return Ok(());
-    }
+    // The repeated command still names the disks of the existing volumes.
+    data.disk.retain(|disk| {
+        let mut backings = volumes.iter().flat_map(|it| it.backings.values());
+        !backings.any(|it| disk.rsplit('=').next() == it.path.to_str())
+    });
+    let stem = if config.groups[0].name == name {
+        VOLUME
+    } else {
+        name
+    };
+    let numbered = (2..).map(|number| format!("{stem}{number}"));
+    let mut names = [stem.to_owned()].into_iter().chain(numbered);
+    let unused = names.find(|it| config.volume(it).is_none());
+    (unused.expect("there are enough numbers"), data)
+}
 
-    let configs = Configurations::read(cluster, first_step, false)?;
-    if configs.newest != first_step {
-        fail!(
-            TempFail,
-            "the configuration has changed meanwhile",
-            help = "Run the command again."
+/// Adds the units of the options to an existing group.
+fn extend(
+    text: &str,
+    group: &Group,
+    options: &SetupOptions,
+    layout: &mut Layout,
+    has_data: bool,
+) -> Result<String> {
+    let mut text = volume_config::add_units(text, &group.name, &options.args.units)?;
+    options.check_members(&parse(&text)?)?;
+    if let Some(node) = group
+        .candidates
+        .iter()
+        .find(|it| !layout.candidates.contains(it))
+    {
+        refuse!(
+            "{node} is a candidate of group {}, but lacks one of its units; install it there",
+            group.name
         );
     }
-    volume_add::plan(
-        cluster,
-        &configs,
-        without_volume,
-        name,
-        name,
-        &options.args.data,
-    )?
-    .carry_out(cluster)
+    // A reversed run has left the group on the node that has the data.
+    if has_data && group.volumes.is_empty() && group.candidates.len() == 1 {
+        layout
+            .candidates
+            .sort_by_key(|it| *it != group.candidates[0]);
+        text = volume_config::set_candidates(&text, &group.name, &layout.candidates)?;
+    }
+    Ok(text)
+}
+
+fn describe_additions(group: &Group, units: &[String]) -> String {
+    let new = units.iter().filter(|it| !group.units.contains(it));
+    String::from_iter(new.map(|unit| {
+        format!(
+            "{unit} will join group {}, and stop on its standbys.\n",
+            group.name
+        )
+    }))
+}
+
+/// Refuses to take the data from another node than the one that the user expects to have it.
+fn ensure_right_source(source: &str, options: &SetupOptions, all: &FactsByNode) -> Result {
+    if let Some(node) = options.args.copy_from.as_ref().filter(|it| *it != source) {
+        let group = options.group_name();
+        refuse!(
+            "the data would come from {source}, which is primary. To use that of {node}, first run: \
+             hotspare switchover {group} --to {node}"
+        );
+    }
+    super::data::ensure_source_runs_all(source, all)
 }
 
 /// Adds to `failure` that nothing keeps the service stopped on `nodes`, which may not have become candidates.
@@ -192,27 +270,6 @@ fn mention_ungated(failure: Failure, name: &str, nodes: &[&str]) -> Failure {
              next boot, with that node's own data.",
         nodes.join(" and ")
     ))
-}
-
-/// Returns the configuration of the first step, in which `source` is the only candidate. It keeps the `removed-data`
-/// line of a reversed run, which stops other commands from adding a candidate without the data.
-fn restrict_to_source(
-    without_volume: &str,
-    name: &str,
-    source: &str,
-    existing: Option<&Group>,
-) -> Result<String> {
-    let mut text = volume_config::remove(without_volume, name, name, Some(source))?;
-    if let Some(generation) = existing.and_then(|group| group.removed_data) {
-        text = volume_config::confirm_removal(&text, name, &format!("{generation:x}"))?;
-    }
-    if existing.is_some() && existing != parse(&text)?.group(name) {
-        refuse!(
-            "group {name} already exists with other candidates or settings; list all its candidates in {PATH} without \
-             applying the edit, and use `hotspare volume add --group {name}`"
-        );
-    }
-    Ok(text)
 }
 
 /// Appends the `block` of group `name`, in place of an earlier one.
@@ -263,35 +320,24 @@ mod tests {
     }
 
     #[test]
-    fn a_run_after_a_reversal_keeps_the_data_local_until_the_volume_is_added() {
+    fn only_the_directories_that_a_group_lacks_get_a_new_volume() {
         let base = include_str!("../../../../kdl-examples/three-node.kdl");
-        let block =
-            "group \"mail\" {\n    candidates \"alpha\" \"beta\"\n    unit \"mail.service\"\n}\n";
-        let complete = with_group(base, "mail", block).unwrap();
-        let first = restrict_to_source(&complete, "mail", "alpha", None).unwrap();
-        let reversed = volume_config::confirm_removal(&first, "mail", "1f").unwrap();
-        let before = parse(&reversed).unwrap();
-        let existing = before.group("mail");
-        assert_eq!(
-            restrict_to_source(&complete, "mail", "alpha", existing).unwrap(),
-            reversed
-        );
-        assert!(restrict_to_source(&complete, "mail", "beta", existing).is_err());
-
-        let options = hotspare_ui::args::DataOptions {
-            data: vec!["/srv/mail".into()],
+        let options = |data: &[&str]| DataOptions {
+            data: data.iter().map(|it| it.to_string()).collect(),
+            disk: vec!["/dev/vdb".into()],
             format: "ext4".into(),
             ..Default::default()
         };
-        let draft = volume_config::add(&complete, "mail", "mail", &options).unwrap();
-        let refusal = |text: &str| {
-            hotspare_daemon::admission::local_data::check(
-                &before,
-                existing.unwrap(),
-                &parse(text).unwrap(),
-            )
+        let text = volume_config::add(base, "default", "data", &options(&["/srv/a"])).unwrap();
+        let choose = |data: &[&str]| {
+            let (name, new) = choose_volume(&parse(&text).unwrap(), "default", &options(data));
+            format!("{name} {:?} {:?}", new.data, new.disk)
         };
-        assert!(refusal(&complete).is_some());
-        assert_eq!(refusal(&draft), None);
+        assert_eq!(
+            choose(&["/srv/a", "/srv/a/b", "/srv/c"]),
+            r#"data2 ["/srv/c"] []"#
+        );
+        assert_eq!(choose(&["/srv/a"]), r#"data ["/srv/a"] ["/dev/vdb"]"#);
+        assert_eq!(choose(&[]), "data2 [] []");
     }
 }

@@ -44,6 +44,13 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
             .is_some_and(|it| it.source != *name)
     });
     if candidates.len() < 2 {
+        let mut lacking = required.clone();
+        lacking.retain(|unit| {
+            all.values()
+                .filter(|it| it.installed.contains(unit))
+                .count()
+                < 2
+        });
         let there = if candidates.is_empty() {
             "no node".into()
         } else {
@@ -51,7 +58,7 @@ pub fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Layout> {
         };
         problems.push(format!(
             "{} is installed on {there}; install it on at least two nodes, or copy your own unit files with --copy-from",
-            required.join(" and ")
+            if lacking.is_empty() { &required } else { &lacking }.join(" and ")
         ));
     }
     if let Some(name) = args

@@ -70,6 +70,29 @@ impl SetupOptions {
         })
     }
 
+    /// Returns the group of `config` that the options name, or else the one that has one of their units.
+    pub fn existing_group<'a>(&self, config: &'a Config) -> Option<&'a Group> {
+        let has_unit = |group: &&Group| self.args.units.iter().any(|it| group.units.contains(it));
+        match &self.args.group.group {
+            Some(name) => config.group(name),
+            None => config.groups.iter().find(has_unit),
+        }
+    }
+
+    /// Makes the nodes that are no candidates of an existing group its witnesses, even if they have its units.
+    pub fn keep_witnesses(&mut self, all: &FactsByNode) {
+        let running = all.values().filter(|it| it.runs);
+        if let Some(config) = running.flat_map(|it| parse(it.text.as_ref()?).ok()).next()
+            && let Some(group) = self.existing_group(&config)
+            && group.candidates.len() > 1
+            && self.args.witnesses.is_empty()
+            && all.len() > 2
+        {
+            let others = all.keys().filter(|it| !group.candidates.contains(it));
+            self.args.witnesses.extend(others.cloned());
+        }
+    }
+
     /// Returns the group's lines for the options that are settings or checks.
     pub fn setting_lines(&self) -> impl Iterator<Item = String> {
         let lines = [
@@ -213,7 +236,8 @@ impl SetupOptions {
             )
         };
         let hint =
-            "To add a service to a running cluster, name a new group with --group.".to_owned();
+            "To add a service to a running cluster, name a new or an existing group with --group."
+                .to_owned();
         Err(preflight_error(
             &missing
                 .iter()

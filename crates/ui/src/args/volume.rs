@@ -133,7 +133,7 @@ pub struct DataOptions {
     /// Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes].
     #[arg(long, value_name = "[NODE=]PATH", requires = "data")]
     pub disk: Vec<String>,
-    /// Size of a new backing file, for example 20G [default: twice the data, rounded up to whole GiB].
+    /// Size of a new backing file, for example 20G [default: a third of the free space up to 16G, or twice the data].
     #[arg(long, value_parser = parse_size, requires = "data")]
     pub size: Option<u64>,
     /// File system of the volume.
@@ -151,6 +151,9 @@ pub struct DataOptions {
     /// Give the service's users and groups the source's IDs on the other nodes, and change their files to match.
     #[arg(long, requires = "data")]
     pub align_ids: bool,
+    /// The users and groups that the command creates on the other nodes.
+    #[arg(skip)]
+    pub new_accounts: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Args)]
