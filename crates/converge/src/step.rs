@@ -165,6 +165,16 @@ impl Step {
         let imports = Vec::from_iter(self.new_binds().filter(is_missing));
         directories::check(&imports, spec.as_ref())?;
 
+        for volume in &self.after.volumes {
+            let mut old = self
+                .before
+                .volumes
+                .iter()
+                .filter(|it| it.name == volume.name);
+            if old.any(|it| it.mount.is_none()) {
+                volumes::provide_file_system(volume)?;
+            }
+        }
         gate::widen(&self.before, &self.after)?;
         let mut unused = Vec::new();
         for volume in self.new_volumes() {

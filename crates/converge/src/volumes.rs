@@ -6,10 +6,11 @@ use hotspare_daemon::say;
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_node::control;
 use hotspare_os::prelude::*;
-use hotspare_os::wait;
+use hotspare_os::{process, wait};
 use hotspare_protocol::volume::VolumeAction;
 use hotspare_volume_steps::{allocate, ensure_free_space, ensure_persistent};
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::{ErrorKind, Read};
 use std::time::Duration;
 
 /// How long the voters may take to record another in-sync set.
@@ -70,6 +71,34 @@ pub fn check(volume: &Volume, me: &str) -> Result {
         "cannot create volume {name}: {path} does not exist"
     );
     Ok(())
+}
+
+/// Formats a running volume that gains its first mount, if it is still blank. A mount that fails would fail the role.
+pub fn provide_file_system(volume: &Volume) -> Result {
+    let Some(mount) = volume
+        .mount
+        .as_ref()
+        .filter(|_| !volume.stack.has_devices())
+    else {
+        return Ok(());
+    };
+    let (device, kind) = (format!("/dev/hotspare/{}", volume.name), &mount.kind);
+    if process::output("blkid", &["-p", "-o", "value", "-s", "TYPE", &device])
+        .is_some_and(|it| it.trim() == kind)
+    {
+        return Ok(());
+    }
+    let mut head = vec![0; 1 << 20];
+    File::open(&device)
+        .and_then(|mut it| it.read_exact(&mut head))
+        .reading(&device)?;
+    ensure!(
+        volume.is_declared && head.iter().all(|byte| *byte == 0),
+        No,
+        "volume {} has no {kind} file system; correct its mount, or erase its data with: mkfs.{kind} {device}",
+        volume.name
+    );
+    cmd!(format!("mkfs.{kind}"), &device).run().map(drop)
 }
 
 /// Creates the replica unless it exists. The command refuses a backing that has other data.

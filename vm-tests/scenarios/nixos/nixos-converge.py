@@ -18,8 +18,10 @@ def deploy(features, order):
         site.deploy(frozenset(features), order)
 
 
-for added in ({"data", "wiki"}, {"media"}):
+for added in ({"data", "wiki"}, {"media"}) if os.environ.get("ORDER") else ({"data"}, {"wiki"}, {"media"}):
     deploy(site.features | added, os.environ.get("ORDER", "together"))
+deploy(site.features - {"wiki"}, "together")
+deploy(site.features | {"wiki"}, "together")
 base = site.features
 for order in ORDERS:
     for feature in os.environ.get("FEATURES", "worker address settings jobs forum upgrade dynamic").split():

@@ -6,7 +6,7 @@ use crate::report::Progress;
 use crate::step::Plan;
 use crate::{Active, directories, gate, transition, volumes};
 use hotspare_config::parts::{Parts, can_wait};
-use hotspare_config::{Address, Group};
+use hotspare_config::{Address, BindMount, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_ipc::{ControlRequest, GroupStatus, Role};
@@ -43,6 +43,16 @@ impl Monitor {
 
         let saved = Deployed::saved(name).unwrap_or_default();
         let situation = self.observe(round, &(&established(name) | &saved.in_effect));
+        // A volume that gains its mount shows only afterwards which directories it has.
+        let is_unmounted = |bind: &BindMount| running.mounts().all(|it| *it != bind.parent);
+        let mut old_volumes = group
+            .volumes
+            .iter()
+            .filter(|it| !situation.volumes.contains(&it.part()));
+        if old_volumes.any(|volume| volume.stack.binds.iter().any(is_unmounted)) && !status.paused {
+            self.report.primary = None;
+            return self.begin_step(round, &running, &group.without(&situation.additions));
+        }
         let decision = situation.on_primary();
         self.report.is_ready = true;
         self.report.primary = Some(Progress {
