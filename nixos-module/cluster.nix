@@ -137,13 +137,14 @@ let
       ++ lib.optionals (name == cfg.groups.${group}.stateVolume) (derived (binds groups.${group}.binds))
     );
 
+  attach = it: leaf "attach" it.command { inherit (it) interval timeout; };
+
   address =
     options:
     let
       onNode = node: interface: leaf "address" options.address { inherit node interface; };
       lines = ifSet options.interface (onNode null) ++ mapAttrsToList onNode options.interfaces;
       route = it: leaf "route" it.to { inherit (it) via metric; };
-      attach = it: leaf "attach" it.command { inherit (it) interval timeout; };
       children = map route options.routes ++ ifSet options.attach attach;
     in
     # The block applies to all nodes, so only the first line has it.
@@ -190,6 +191,7 @@ let
       ++ map (check "check") options.checks
       ++ repeated "standby-unit" options.standbyServices
       ++ concatMap address options.addresses
+      ++ ifSet options.attach attach
     );
 
   heartbeat = node "heartbeat" [ ] {

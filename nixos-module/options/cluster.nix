@@ -60,8 +60,9 @@ in
         (types.enum [
           "manual"
           "address"
+          "address-and-units"
         ])
-        "Set to `manual` to run two voters without a witness, a quorum disk or fencing. The primary then keeps running alone, and only {command}`hotspare force --takeover-from` replaces it. With `address`, groups can have only addresses and checks, and the standby takes over by itself. If the network splits, each half can then have the addresses.";
+        "Set to `manual` to run two voters without a witness, a quorum disk or fencing. The primary then keeps running alone, and only {command}`hotspare force --takeover-from` replaces it. With `address`, groups can have only addresses and checks, and the standby takes over by itself. If the network splits, each half can then have the addresses. `address-and-units` also allows services, which can then run on both nodes.";
     voterChange = optional (types.submodule voterChange) "The current or latest change of `voters` in a running cluster. Keep it after the change is done.";
     heartbeat = {
       interval = defaultsTo "500ms" duration "Interval between heartbeats.";

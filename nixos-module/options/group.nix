@@ -25,7 +25,7 @@ let
   };
 
   attach.options = {
-    command = required (types.nonEmptyListOf types.str) "Command that makes the network deliver `$HOTSPARE_ADDRESS` to this node. It must be idempotent.";
+    command = required (types.nonEmptyListOf types.str) "Command that directs the clients, or `$HOTSPARE_ADDRESS`, to this node. It must be idempotent.";
     interval = defaultsTo "5s" duration "Interval at which the command is repeated after a success.";
     timeout = defaultsTo "30s" duration "Timeout for one run of the command.";
   };
@@ -66,7 +66,8 @@ let
     effect = defaultsTo "ineligible" (types.enum [
       "ineligible"
       "last-resort"
-    ]) "With `last-resort`, a node that fails the check still takes the group if no other node does.";
+      "warning"
+    ]) "With `last-resort`, a node that fails the check still takes the group if no other node does. With `warning`, a failure is only reported.";
   };
 in
 { config, ... }:
@@ -125,6 +126,7 @@ in
       listOf (types.strMatching "/.+") "Small files and directories outside the Nix store that the standbys copy from the primary. Run `hotspare drift --copy-from NODE` once to begin."
     );
     standbyServices = listOf unitName "Units that run only on standby nodes.";
+    attach = optional (types.submodule attach) "Program that directs the clients to the primary without an address, for example by updating a DNS record.";
     addresses = listOf (types.submodule address) "Floating IP addresses. They are added after the services have started and removed before they stop.";
     addressOrder = defaultsTo "last" (types.enum [
       "last"

@@ -131,6 +131,7 @@ def refuse(node: Nspawn, command: str, *messages: str) -> None:
 
 def interrupt(node: Nspawn, command: str, at: str, cut: bool = False) -> None:
     """Runs a command until it prints `at`. Then kills all of its processes, or with `cut` its ssh connections."""
+    command = command.replace("hotspare setup", "hotspare setup -v")
     victims = f"pkill -KILL --cgroup /system.slice/command.service -x '{'ssh' if cut else 'hotspare|ssh'}'"
     script = f"{command} 2>&1 | tee /root/output | (grep -m1 {shlex.quote(at)} && {victims} && cat)"
     node.succeed(f"systemd-run -q --wait --collect --unit=command sh -c {shlex.quote(script)} || (cat /root/output; false)", timeout=300)

@@ -17,11 +17,11 @@ use std::time::Duration;
 #[command(name = "vip-claim", version)]
 pub struct Args {
     /// The address and its prefix length, for example 192.0.2.10/24 or 2001:db8::10/64.
-    #[arg(value_parser = parse_net)]
-    pub address: IpNetwork,
+    #[arg(value_parser = parse_net, required_unless_present = "attach", requires = "interface")]
+    pub address: Option<IpNetwork>,
     /// Interface to add the address to.
-    #[arg(long, short, value_name = "NAME")]
-    pub interface: String,
+    #[arg(long, short, value_name = "NAME", required_unless_present = "attach")]
+    pub interface: Option<String>,
     /// Additional address, as ADDRESS/PREFIX@INTERFACE. With a UNIT= prefix, its messages are logged under that unit.
     #[arg(long, value_name = "PLACE")]
     pub also: Vec<ExtraAddress>,
@@ -54,10 +54,20 @@ pub struct Args {
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_duration, requires = "attach")]
     pub timeout: Duration,
     /// Instead of adding the address, run a program that makes the network deliver it to this node. The program is
-    /// retried until it succeeds, and then repeated. This option must come last.
+    /// retried until it succeeds, and then repeated. It needs no address. This option must come last.
     #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["also", "route", "lifetime", "when", "no_probe", "once"])]
     pub attach: Vec<String>,
+}
+
+impl Args {
+    /// Returns the first address, which only `--attach` can do without.
+    pub fn first(&self) -> Option<InterfaceAddress> {
+        Some(InterfaceAddress {
+            net: self.address?,
+            interface: self.interface.clone()?,
+        })
+    }
 }
 
 /// A route given with `--route`.

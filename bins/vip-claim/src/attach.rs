@@ -15,12 +15,14 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a failure doubles within this range, because providers limit the number of calls.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(10);
 /// Shorter failures are only logged.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
-/// After this long, retries slow down to the normal interval, and an address that has never been attached here counts
-/// as missing, so that another node can try.
-const ESCALATE_AFTER: Duration = Duration::from_secs(30);
+/// After this long, an address that has never been attached here counts as missing, so that another node can try. Some
+/// providers need 90 seconds to move one.
+const ESCALATE_AFTER: Duration = Duration::from_secs(120);
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -28,6 +30,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 struct FailureStreak {
     since: Instant,
     cause: String,
+    pause: Duration,
     /// The report to the lease client is valid while this connection is open.
     connection: Option<Client>,
 }
@@ -49,7 +52,7 @@ pub fn keep_attached(args: &Args) -> Result<Exit> {
         match run(&mut command, args.timeout) {
             Ok(()) => {
                 if streak.take().is_some() || !attached {
-                    say_error!("{}: attached", args.address.ip());
+                    say_error!("{}: attached", subject(args));
                     notify::ready("attached");
                 }
                 attached = true;
@@ -58,16 +61,21 @@ pub fn keep_attached(args: &Args) -> Result<Exit> {
                 let streak = streak.get_or_insert(FailureStreak {
                     since: began,
                     cause: String::new(),
+                    pause: RETRY_MIN,
                     connection: None,
                 });
                 streak.record(args, format!("{} {cause}", args.attach[0]), attached);
-                if streak.since.elapsed() < ESCALATE_AFTER {
-                    pause = pause.min(RETRY_INTERVAL);
-                }
+                pause = streak.pause;
+                streak.pause = (pause * 2).min(RETRY_MAX.max(args.interval));
             }
         }
         std::thread::sleep(pause.saturating_sub(began.elapsed()));
     }
+}
+
+fn subject(args: &Args) -> String {
+    args.address
+        .map_or("the clients".into(), |it| it.ip().to_string())
 }
 
 fn command(args: &Args) -> Result<Command> {
@@ -77,9 +85,11 @@ fn command(args: &Args) -> Result<Command> {
         .stdin(Stdio::null())
         .process_group(0)
         .env_remove("NOTIFY_SOCKET");
-    command
-        .env("HOTSPARE_ADDRESS", args.address.ip().to_string())
-        .env("HOTSPARE_INTERFACE", &args.interface);
+    command.envs(
+        args.address
+            .map(|it| ("HOTSPARE_ADDRESS", it.ip().to_string())),
+    );
+    command.envs(args.interface.iter().map(|it| ("HOTSPARE_INTERFACE", it)));
     command.envs(args.group.iter().map(|group| ("HOTSPARE_GROUP", group)));
     command.env(
         "HOTSPARE_NODE",
@@ -104,7 +114,7 @@ impl FailureStreak {
     /// Logs and reports a failure. An address that has been `attached` probably still works, and another node could
     /// not move it while the provider fails, so that case never causes a failover.
     fn record(&mut self, args: &Args, cause: String, attached: bool) {
-        let ip = args.address.ip();
+        let ip = subject(args);
         let verb = if attached { "verify" } else { "attach" };
         let text = format!("cannot {verb} {ip}: {cause}; retrying");
         if cause != self.cause {

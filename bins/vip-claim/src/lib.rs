@@ -16,7 +16,7 @@ mod trigger;
 
 use args::{AddressRoute, Args};
 use claim::{Claim, ClaimContext, Events, to_failure};
-use hotspare_address::{InterfaceAddress, Netlink, NetlinkWatch};
+use hotspare_address::{Netlink, NetlinkWatch};
 use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
 use hotspare_os::prelude::*;
@@ -38,10 +38,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(3);
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if let Some(group) = args.group.as_ref().filter(|_| args.takeover) {
-            let mut addresses = vec![InterfaceAddress {
-                net: args.address,
-                interface: args.interface.clone(),
-            }];
+            let mut addresses = Vec::from_iter(args.first());
             addresses.extend(args.also.iter().map(|it| it.address.clone()));
             takeover::run(group, &addresses)
         } else if args.attach.is_empty() {
@@ -73,18 +70,12 @@ fn claim(args: &Args) -> Result<Exit> {
         group: args.group.clone(),
         lifetime: args.lifetime.map(Duration::from_secs),
     };
-    let first = Claim::new(
-        InterfaceAddress {
-            net: args.address,
-            interface: args.interface.clone(),
-        },
-        None,
-    );
+    let first = args.first().map(|address| Claim::new(address, None));
     let others = args
         .also
         .iter()
         .map(|also| Claim::new(also.address.clone(), also.unit.clone()));
-    let mut all: Vec<Claim> = std::iter::once(first).chain(others).collect();
+    let mut all: Vec<Claim> = first.into_iter().chain(others).collect();
     for route in &args.route {
         assign_route(route, &mut all)?;
     }

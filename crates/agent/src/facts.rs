@@ -88,7 +88,12 @@ fn is_in_use(ip: IpAddr) -> bool {
     let Some((interface, own)) = local_networks().find(|(_, net)| net.contains(ip)) else {
         return false;
     };
-    let announcer = interface_index(&interface)
+    own.ip() == ip || is_answered(&interface, ip)
+}
+
+/// Checks whether another host on the link of `interface` has `ip`.
+pub fn is_answered(interface: &str, ip: IpAddr) -> bool {
+    let announcer = interface_index(interface)
         .ok()
         .and_then(|index| Announcer::new(index, ip).ok());
     let answers = |announcer: &Announcer| {
@@ -96,7 +101,7 @@ fn is_in_use(ip: IpAddr) -> bool {
         std::thread::sleep(Duration::from_millis(100));
         announcer.read_conflict().is_some()
     };
-    own.ip() == ip || announcer.is_some_and(|announcer| (0..3).any(|_| answers(&announcer)))
+    announcer.is_some_and(|announcer| (0..3).any(|_| answers(&announcer)))
 }
 
 fn default_interface(family: &str) -> Option<String> {

@@ -4,6 +4,7 @@ mod caller;
 mod configuration;
 mod facts;
 mod firewall;
+mod keepalived;
 mod leave;
 mod other_cluster;
 mod ports;
@@ -240,11 +241,19 @@ fn handle_host(action: HostAction) -> Result {
         HostAction::Note { subject, text } => {
             hotspare_ipc::unfinished::store(&subject, text.as_deref())
         }
-        HostAction::RetireKeepalived => predecessor::retire_keepalived(),
+        HostAction::RetireKeepalived { unit } => keepalived::retire(&unit.unwrap_or_default()),
+        HostAction::InstallScripts { units } => keepalived::install_scripts(&units),
+        HostAction::CheckAddresses { addresses, seconds } => {
+            predecessor::check_addresses(&addresses, std::time::Duration::from_secs(seconds))
+        }
         HostAction::Reinstate {
             keepalived,
+            unit,
             addresses,
-        } => predecessor::reinstate(keepalived, &addresses),
+        } => predecessor::reinstate(
+            keepalived.then(|| unit.unwrap_or_default()).as_ref(),
+            &addresses,
+        ),
         HostAction::Enable => run_if_present("enable --no-reload", &["hotspare.target"]),
         HostAction::CheckUnits { units } => service::check_units(&units),
         HostAction::Withdraw {

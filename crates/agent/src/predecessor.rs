@@ -1,35 +1,34 @@
-//! Finds the cluster software that `setup --adopt` replaces, and stops keepalived.
+//! Finds the cluster software that `setup --adopt` replaces, and checks that none is left.
 
+use crate::{facts, keepalived};
 use hotspare_bus::unit::is_active;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, process, systemctl};
-use hotspare_protocol::adoption::Predecessor;
-use std::path::Path;
+use hotspare_os::{process, systemctl};
+use hotspare_protocol::adoption::{AdoptedAddress, KeepalivedUnit, Predecessor};
+use hotspare_protocol::local_networks;
+use std::time::Duration;
 
-const KEEPALIVED: &str = "keepalived.service";
-const DEFAULT_FILE: &str = "/etc/keepalived/keepalived.conf";
-const MANAGERS: [&str; 3] = [
+const MANAGERS: [&str; 4] = [
     "pacemaker.service",
     "heartbeat.service",
     "drbd-reactor.service",
+    "linstor-satellite.service",
 ];
-const INCLUDE_DEPTH_MAX: u8 = 4;
 
 pub fn inspect() -> Result<Predecessor> {
     let is_used = |unit: &str| is_active(unit) || systemctl::is_enabled(unit);
-    let pid: u32 = hotspare_bus::Unit::read(KEEPALIVED)
-        .unwrap_or_default()
-        .value("MainPID");
-    let command = files::read_or_empty(format!("/proc/{pid}/cmdline"));
-    let mut arguments = command
-        .split(['\0', '='])
-        .skip_while(|it| !["-f", "--use-file"].contains(it));
-    let file = Path::new(arguments.nth(1).unwrap_or(DEFAULT_FILE));
-    let has_keepalived = is_active(KEEPALIVED) || (is_used(KEEPALIVED) && file.exists());
+    let mut vrrp = keepalived::inspect()?;
+    // One that has failed would return with the next boot.
+    let name = KeepalivedUnit::default().name;
+    if !is_active(&name)
+        && is_used(&name)
+        && std::path::Path::new("/etc/keepalived/keepalived.conf").exists()
+    {
+        vrrp.get_or_insert_default();
+    }
     Ok(Predecessor {
-        keepalived: has_keepalived
-            .then(|| read_with_includes(file, INCLUDE_DEPTH_MAX))
-            .transpose()?,
+        keepalived: None,
+        vrrp,
         managers: MANAGERS
             .into_iter()
             .filter(|it| is_used(it))
@@ -39,53 +38,49 @@ pub fn inspect() -> Result<Predecessor> {
     })
 }
 
-/// Reads keepalived's configuration. An `include` that is not followed stays in the text.
-fn read_with_includes(file: &Path, depth: u8) -> Result<String> {
-    let mut text = String::new();
-    for line in process::text(&std::fs::read(file).reading(file)?).lines() {
-        let Some(pattern) = line
-            .trim()
-            .strip_prefix("include ")
-            .filter(|it| depth > 0 && !it.contains(['{', '$']))
-        else {
-            text += &format!("{line}\n");
-            continue;
-        };
-        let pattern = file.with_file_name(pattern.trim().trim_matches('"'));
-        for path in cmd!("sh", "-c", "printf '%s\\n' $0", pattern)
-            .run()?
-            .lines()
-            .map(Path::new)
-        {
-            if path.is_file() {
-                text += &read_with_includes(path, depth - 1)?;
-            }
-        }
+pub fn reinstate(keepalived: Option<&KeepalivedUnit>, addresses: &[(String, String)]) -> Result {
+    if let Some(unit) = keepalived {
+        return keepalived::reinstate(unit);
     }
-    Ok(text)
-}
-
-pub fn retire_keepalived() -> Result {
-    systemctl::run("disable --no-reload", KEEPALIVED)?;
-    if is_active(KEEPALIVED) {
-        // A child would otherwise notice the death of its parent, and remove the addresses.
-        systemctl::run("kill --signal=STOP", KEEPALIVED)?;
-        let _ = systemctl::run("kill --signal=KILL", KEEPALIVED);
-    }
-    systemctl::run("stop", KEEPALIVED)?;
-    let _ = systemctl::run("reset-failed", KEEPALIVED);
-    for family in ["ip", "ip6"] {
-        let _ = process::run("nft", &["delete", "table", family, "keepalived"]); // Only `vrrp_strict` leaves one.
+    for (interface, net) in addresses {
+        process::run("ip", &["address", "replace", net, "dev", interface])?;
     }
     Ok(())
 }
 
-pub fn reinstate(keepalived: bool, addresses: &[(String, String)]) -> Result {
-    if keepalived {
-        return systemctl::run("enable --now", KEEPALIVED);
+/// Removes the adopted addresses that the old software has left on a standby. On a primary, it waits until another
+/// machine's VRRP would have taken over, and fails if that answers.
+pub fn check_addresses(addresses: &[AdoptedAddress], wait: Duration) -> Result {
+    let is_primary = |it: &&AdoptedAddress| hotspare_ipc::gate_files::open_file(&it.group).exists();
+    let (held, others): (Vec<_>, Vec<_>) = addresses.iter().partition(is_primary);
+    for (interface, net) in local_networks() {
+        if others.iter().any(|it| it.ip == net.ip()) {
+            process::run(
+                "ip",
+                &[
+                    "address",
+                    "flush",
+                    "dev",
+                    &interface,
+                    "to",
+                    &net.ip().to_string(),
+                ],
+            )?;
+        }
     }
-    for (interface, net) in addresses {
-        process::run("ip", &["address", "replace", net, "dev", interface])?;
+    if !held.is_empty() {
+        std::thread::sleep(wait);
+    }
+    for (interface, net) in
+        local_networks().filter(|(_, net)| held.iter().any(|it| it.ip == net.ip()))
+    {
+        ensure!(
+            !facts::is_answered(&interface, net.ip()),
+            No,
+            "another machine also answers for {}",
+            net.ip(),
+            help = "Stop keepalived on that machine. The cluster is complete otherwise."
+        );
     }
     Ok(())
 }

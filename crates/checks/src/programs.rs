@@ -82,10 +82,19 @@ fn check_problem(group: &Group, words: &[String]) -> Option<&'static str> {
     if program.contains(' ') && !Path::new(program).exists() {
         return Some("names no program; put each argument in its own quotes");
     }
+    script_problem(&group.units, &script_text(words))
+}
+
+/// Returns a command, with the content of its scripts.
+pub fn script_text(words: &[String]) -> String {
     let scripts = words.iter().filter(|word| is_code(Path::new(word)));
     let scripts =
         scripts.filter_map(|path| String::from_utf8(crate::start::read_head(path, 1 << 16)?).ok());
-    let text = Vec::from_iter(scripts.chain([words.join(" ")])).join("\n");
+    Vec::from_iter(scripts.chain([words.join(" ")])).join("\n")
+}
+
+/// Says why a check with this `text` cannot work in a group with these `units`.
+pub fn script_problem(units: &[String], text: &str) -> Option<&'static str> {
     let has_command = |verbs: &[&str], unit: &str| {
         text.lines()
             .filter(|line| !line.trim().starts_with('#'))
@@ -105,8 +114,7 @@ fn check_problem(group: &Group, words: &[String]) -> Option<&'static str> {
     }
     let tests =
         |unit: &String| has_command(&["is-active", "killall", "pidof", "pgrep", "pkill"], unit);
-    group
-        .units
+    units
         .iter()
         .any(tests)
         .then_some("tests a unit of the group, which no standby runs; remove the check or the unit")

@@ -55,6 +55,7 @@ pub use links::Link;
 pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use locations::is_volatile;
 pub use own_units::is_own_unit;
+pub use pair::WITH_UNITS;
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
@@ -97,8 +98,10 @@ pub struct Config {
     pub voters_generation: u32,
     /// The `voters` line has `failover`. See [`Config::is_manual_pair`].
     pub manual_failover: bool,
-    /// Its value is `"address"`.
+    /// Its value is `"address"` or [`WITH_UNITS`].
     pub address_failover: bool,
+    /// Its value is [`WITH_UNITS`].
+    pub allows_split: bool,
     /// The current or latest planned change of the voters.
     pub voter_change: Option<VoterChange>,
     /// Set if an operator forced the cluster to continue without a quorum.
@@ -235,6 +238,8 @@ pub struct Group {
     pub checks: Vec<Probe>,
     /// The user's units that run on the standby.
     pub standby_units: Vec<String>,
+    /// A program that directs the clients to the primary without an address, as through DNS.
+    pub attach: Option<Attach>,
     /// The replicated volumes.
     pub volumes: Vec<Volume>,
     /// The service that replicates its own data and runs in both roles.
@@ -365,8 +370,8 @@ pub struct Probe {
     pub fall: u32,
     /// The user that runs an `exec` probe. `None` selects a dynamic user.
     pub user: Option<String>,
-    /// A node that fails this `check` still takes the group if no other does.
-    pub is_last_resort: bool,
+    /// What the failure of this `check` does to a node.
+    pub effect: hotspare_core::eligibility::EligibilityImpact,
 }
 
 /// The protocol and target of a probe.

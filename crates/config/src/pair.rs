@@ -6,6 +6,9 @@ use crate::schema::{RawConfig, RawGroup};
 use crate::{Config, QuorumOverride};
 use hotspare_core::voter_change::ChangeStage;
 
+/// The value of `failover` with which an address pair may have units, which can then run on both nodes.
+pub const WITH_UNITS: &str = "address-and-units";
+
 /// Validates `failover` on the `voters` line. A pair keeps it while it gains a third voter.
 pub fn check_failover(raw: &RawConfig, problems: &mut Vec<Problem>) {
     let Some(failover) = &raw.failover else {
@@ -15,23 +18,38 @@ pub fn check_failover(raw: &RawConfig, problems: &mut Vec<Problem>) {
         .previous_voters
         .as_ref()
         .is_some_and(|previous| previous.names.len() == 2);
-    if failover.value == "address" {
-        for group in raw.groups.iter().filter(|group| !has_only_addresses(group)) {
-            let message = format!(
-                "with failover=\"address\", group \"{}\" can have only addresses, routes and checks",
-                group.name.value
-            );
-            let help = "units, data, locks and `attach` must never be active twice; add a witness for them";
-            report(problems, group.name.span, message, help);
-        }
+    for group in raw
+        .groups
+        .iter()
+        .filter(|_| ["address", WITH_UNITS].contains(&failover.value.as_str()))
+    {
+        let has_units = !group.units.is_empty() || !group.standby_units.is_empty();
+        let (what, help) = if !can_run_twice(group) {
+            (
+                "needs an address, and can have no data and no `attach`",
+                "these must never be active twice; add a witness for them",
+            )
+        } else if has_units && failover.value != WITH_UNITS {
+            (
+                "can have only addresses, routes and checks",
+                "add a witness, or let units run on both nodes in a split with failover=\"address-and-units\" (`setup --allow-split`)",
+            )
+        } else {
+            continue;
+        };
+        let message = format!(
+            "with failover=\"{}\", group \"{}\" {what}",
+            failover.value, group.name.value
+        );
+        report(problems, group.name.span, message, help);
     }
-    if !["manual", "address"].contains(&failover.value.as_str()) {
+    if !["manual", "address", WITH_UNITS].contains(&failover.value.as_str()) {
         let message = format!("invalid value \"{}\" for `failover`", failover.value);
         report(
             problems,
             failover.span,
             message,
-            "use \"manual\" or \"address\", or omit `failover` for automatic failover",
+            "use \"manual\", \"address\" or \"address-and-units\", or omit `failover` for automatic failover",
         );
     } else if raw.voters.len() != 2 && !was_pair {
         let help = "remove `failover`; to prevent automatic failover, use `hotspare pause`";
@@ -44,10 +62,9 @@ pub fn check_failover(raw: &RawConfig, problems: &mut Vec<Problem>) {
     }
 }
 
-fn has_only_addresses(group: &RawGroup) -> bool {
-    !group.is_lock()
-        && group.units.is_empty()
-        && group.standby_units.is_empty()
+fn can_run_twice(group: &RawGroup) -> bool {
+    !group.addresses.is_empty()
+        && group.attach.is_none()
         && group.volumes.is_empty()
         && group.shared.is_empty()
         && group.replica.is_none()
@@ -81,7 +98,9 @@ impl Config {
     /// Returns the value of `failover` on the `voters` line.
     #[must_use]
     pub fn failover(&self) -> Option<&'static str> {
-        self.manual_failover.then_some(if self.address_failover {
+        self.manual_failover.then_some(if self.allows_split {
+            WITH_UNITS
+        } else if self.address_failover {
             "address"
         } else {
             "manual"
@@ -98,6 +117,8 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    use hotspare_core::eligibility::EligibilityImpact;
 
     const EXAMPLE: &str = include_str!("../../../kdl-examples/manual-pair.kdl");
 
@@ -123,7 +144,10 @@ mod tests {
             r#"{address}; check "tcp" "127.0.0.1:80" effect="last-resort""#
         ))
         .unwrap();
-        assert!(config.is_address_pair() && config.groups[0].checks[0].is_last_resort);
+        assert!(
+            config.is_address_pair()
+                && config.groups[0].checks[0].effect == EligibilityImpact::LastResort
+        );
 
         let additions = [
             r#"; unit "a.service""#,
@@ -142,6 +166,30 @@ mod tests {
                     .problems
                     .iter()
                     .any(|it| it.help.contains("add a witness")),
+                "{lines}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_explicit_setting_allows_units_but_no_data() {
+        let text = EXAMPLE.replace("=\"manual\"", "=\"address-and-units\"");
+        let (nodes, _) = text.split_once("\ngroup ").unwrap();
+        let group = |lines: &str| {
+            parse(&format!(
+                r#"{nodes}
+                group g {{ candidates alpha beta; address "192.0.2.10/24" interface=eth0; unit a.service; {lines} }}"#
+            ))
+        };
+        let config = group("standby-unit b.service").unwrap();
+        assert!(config.is_address_pair() && config.failover() == Some(WITH_UNITS));
+        for lines in [
+            r#"volume v { backing "/dev/a"; }"#,
+            "replica b.service",
+            r#"attach "/bin/a""#,
+        ] {
+            assert!(
+                group(lines).unwrap_err().contains("can have no data"),
                 "{lines}"
             );
         }

@@ -4,6 +4,7 @@ use crate::fields::{Spanned, command_line, reject_in_lock, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawGroup, RawProbe};
 use crate::{Probe, ProbeKind};
+use hotspare_core::eligibility::EligibilityImpact;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -119,12 +120,7 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
     }
 
     Some(Probe {
-        is_last_resort: crate::rules::parse_choice(
-            "effect",
-            raw.effect.as_ref(),
-            ["ineligible", "last-resort"],
-            problems,
-        ),
+        effect: effect(raw, problems),
         kind: kind?,
         interval,
         timeout,
@@ -132,6 +128,27 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
         fall,
         user: raw.user.as_ref().map(|user| user.value.clone()),
     })
+}
+
+fn effect(raw: &RawProbe, problems: &mut Vec<Problem>) -> EligibilityImpact {
+    let Some(given) = &raw.effect else {
+        return EligibilityImpact::Ineligible;
+    };
+    match given.value.as_str() {
+        "ineligible" => EligibilityImpact::Ineligible,
+        "last-resort" => EligibilityImpact::LastResort,
+        "warning" => EligibilityImpact::Warning,
+        other => {
+            let help = suggest(other, &["ineligible", "last-resort", "warning"]);
+            report(
+                problems,
+                given.span,
+                format!("invalid value \"{other}\" for `effect`"),
+                help,
+            );
+            EligibilityImpact::Ineligible
+        }
+    }
 }
 
 fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Option<ProbeKind> {

@@ -1,9 +1,9 @@
 //! Validation and defaults for the block of an `address`: its routes and its attach program.
 
 use crate::addresses::{ParseError, ip, is_link_local, ok_or_report, parse_error};
-use crate::fields::{Spanned, command_line, report};
+use crate::fields::{Spanned, command_line, reject_in_lock, report};
 use crate::problem::Problem;
-use crate::schema::{RawAddress, RawAttach, RawRoute};
+use crate::schema::{RawAddress, RawAttach, RawGroup, RawRoute};
 use crate::{Address, Group};
 use ipnetwork::IpNetwork;
 use std::net::IpAddr;
@@ -32,20 +32,29 @@ pub struct Attach {
 }
 
 impl Group {
-    /// Returns the addresses that have an attach program, each with the unit that runs it.
-    pub fn attachments(&self) -> impl Iterator<Item = (String, &Address, &Attach)> {
-        self.addresses
-            .iter()
-            .enumerate()
-            .filter_map(|(n, address)| {
-                let attach = address.attach.as_ref()?;
-                Some((
-                    self.unit_name(&format!("cluster-attach-{}", n + 1), "service"),
-                    address,
-                    attach,
-                ))
-            })
+    /// Returns the attach programs, each with its unit and its address. The group's own has the number 0.
+    pub fn attachments(&self) -> impl Iterator<Item = (String, Option<&Address>, &Attach)> {
+        let of_addresses = self.addresses.iter().map(|it| (Some(it), &it.attach));
+        let all = [(None, &self.attach)].into_iter().chain(of_addresses);
+        all.enumerate().filter_map(|(n, (address, attach))| {
+            let unit = self.unit_name(&format!("cluster-attach-{n}"), "service");
+            Some((unit, address, attach.as_ref()?))
+        })
     }
+}
+
+/// Validates the `attach` line of a group.
+pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Attach> {
+    let raw = group.attach.as_ref()?;
+    if group.is_lock() {
+        reject_in_lock(
+            problems,
+            group.name.span,
+            &group.name.value,
+            "an attach program",
+        );
+    }
+    Some(attach(raw, problems))
 }
 
 /// Adds the block of one `address` line to the address. It applies on all nodes, whichever line it is on.

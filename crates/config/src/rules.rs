@@ -125,7 +125,11 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         address_failover: raw
             .failover
             .as_ref()
-            .is_some_and(|it| it.value == "address"),
+            .is_some_and(|it| it.value.starts_with("address")),
+        allows_split: raw
+            .failover
+            .as_ref()
+            .is_some_and(|it| it.value == crate::WITH_UNITS),
         voter_change,
         forced,
         groups,
@@ -594,6 +598,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         probes: crate::probes::probes(group, problems),
         uplinks: crate::probes::uplinks(group, problems),
         checks: crate::probes::checks(group, problems),
+        attach: crate::routing::of_group(group, problems),
         standby_units: group
             .standby_units
             .iter()

@@ -17,7 +17,7 @@ impl Config {
             Some("its replica unit must stop when the lease ends")
         } else if !group.shared.is_empty() {
             Some("writes to its shared disk could arrive late")
-        } else if group.addresses.iter().any(|it| it.attach.is_some()) {
+        } else if group.attachments().next().is_some() {
             Some("its attach program could act late")
         } else if self.is_manual_pair() {
             Some("the primary of a pair without a third vote needs no quorum")

@@ -353,15 +353,21 @@ impl<'a> Machine<'a> {
             return Ok(Some(format!("its job runs as the user of {}", part.name)));
         }
 
-        // A packaged job does not name its files, but its package has them. That of a web server only reads its own.
+        // A packaged job does not name its files, but they are in a directory that only its package has.
         let packages = versions::owners([job.get("FragmentPath")])?;
         let files = parts.iter().map(|it| it.unit.get("FragmentPath"));
-        let own_packages = versions::owners(files)?;
-        for path in copied {
-            let owners = versions::owners([path.as_str()])?;
-            let is_managed = !owners.is_disjoint(&packages) && owners.is_disjoint(&own_packages);
-            if is_managed || packages.is_empty() && uses(Path::new(path)) {
-                return Ok(Some(format!("its job changes {path}, which is copied")));
+        let is_foreign = packages.is_disjoint(&versions::owners(files)?) && !is_host_service(timer);
+        for path in copied.iter().map(Path::new) {
+            let top = PathBuf::from_iter(path.iter().take(3));
+            let is_written = match packages.is_empty() {
+                true => uses(path),
+                false => is_foreign && versions::owners(top.to_str())? == packages,
+            };
+            if is_written {
+                return Ok(Some(format!(
+                    "its job changes {}, which is copied",
+                    path.display()
+                )));
             }
         }
         Ok(None)

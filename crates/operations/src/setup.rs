@@ -68,12 +68,16 @@ pub fn run(args: Setup) -> Result<Exit> {
     }
     copy::add_local_units(options, &mut all)?;
     if options.args.adopt {
-        options.adoption = Some(adopt::Adoption::check(&cluster, options, &mut all)?);
+        let adoption = adopt::Adoption::check(&cluster, options, &mut all)?;
+        options.preparation.scripts = adoption.scripts.keys().cloned().collect();
+        options.adoption = Some(adoption);
     }
     if pair::needs_choice(options, &all) {
         plan(options, &all)?; // No choice would solve these problems.
         pair::choose(options, &mut all, yes)?;
     }
+    let pair = &mut options.args.pair;
+    pair.allow_split |= pair.address_failover && !options.preparation.scripts.is_empty();
     cluster_name::choose(options, &mut all)?;
 
     options
@@ -297,6 +301,7 @@ fn check(text: &str, all: &FactsByNode, preparation: &copy::Preparation) -> Resu
         problems.extend(
             problems_on(name, text)
                 .iter()
+                .filter(|line| !preparation.names_script(line))
                 .filter(|line| {
                     let is_prepared = all[name].local_units.len() == most_local
                         && !preparation.creates_accounts(name);

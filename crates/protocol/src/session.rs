@@ -1,9 +1,11 @@
 //! The requests with which a command runs its steps on a node, and what the node does if the command disappears.
 
 use crate::NodeRequest;
+use crate::adoption::{AdoptedAddress, KeepalivedUnit};
 use hotspare_ipc::data_change::STANDBY_DELAY;
 use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A request within the session of one command on one node.
@@ -39,10 +41,22 @@ pub enum HostAction {
         text: Option<String>,
     },
     /// Disables keepalived, and ends it without letting it remove its addresses.
-    RetireKeepalived,
+    RetireKeepalived {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unit: Option<KeepalivedUnit>,
+    },
+    /// Installs the units that run keepalived's notify scripts, by name.
+    InstallScripts { units: BTreeMap<String, String> },
+    /// Fails if another machine answers for an adopted address after this many seconds.
+    CheckAddresses {
+        addresses: Vec<AdoptedAddress>,
+        seconds: u64,
+    },
     /// Undoes an adoption: adds the addresses, each on its interface, or starts keepalived.
     Reinstate {
         keepalived: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unit: Option<KeepalivedUnit>,
         addresses: Vec<(String, String)>,
     },
     /// Enables hotspare.target without starting it.

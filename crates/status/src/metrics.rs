@@ -4,7 +4,9 @@ use crate::assessment::assess;
 use crate::group::GroupState;
 use crate::snapshot::Snapshot;
 use crate::verdict::Verdict;
-use hotspare_daemon::{escape_controls, print};
+use hotspare_daemon::{clock, escape_controls, print};
+use hotspare_ipc::Role;
+use hotspare_ipc::page::{LeaseState, LeaseWatch};
 use hotspare_os::prelude::*;
 use hotspare_wire::CandidateCondition;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -12,16 +14,33 @@ use std::time::Duration;
 
 /// Maximum size of an HTTP request in bytes.
 const REQUEST_MAX: u64 = 8192;
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+/// Checks whether the services of `group` are up on this node, under a lease that is valid now.
+fn serves(group: &str) -> bool {
+    let status = hotspare_node::control::group_status(group);
+    status.is_some_and(|it| it.role == Role::Primary && it.stopping.is_none())
+        && LeaseWatch::open(group).is_ok_and(|mut it| it.check(clock::now()) == LeaseState::Valid)
+}
 
 /// Prints the metrics. With `http`, standard input and output are a connection from hotspare-metrics.socket.
 pub fn metrics(http: bool) -> Result<Exit> {
     if http {
-        let mut lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
-        while lines
-            .next()
-            .and_then(Result::ok)
-            .is_some_and(|line| !line.is_empty())
-        {}
+        let lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
+        let head = Vec::from_iter(
+            lines
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty()),
+        );
+        let target = head.first().and_then(|line| line.split([' ', '?']).nth(1));
+        // A mistyped path must not get the 200 of the metrics on every node.
+        if let Some(rest) = target.and_then(|it| it.strip_prefix("/primary")) {
+            match rest.strip_prefix('/').is_some_and(serves) {
+                true => respond("200 OK", PLAIN_TEXT, "primary\n"),
+                false => respond("503 Service Unavailable", PLAIN_TEXT, "not primary\n"),
+            }
+            return Ok(Exit::Done);
+        }
     }
 
     let text =
@@ -33,11 +52,9 @@ pub fn metrics(http: bool) -> Result<Exit> {
             "application/openmetrics-text; version=1.0.0; charset=utf-8",
             &text,
         ),
-        (true, Err(failure)) => respond(
-            "503 Service Unavailable",
-            "text/plain; charset=utf-8",
-            &failure.to_string(),
-        ),
+        (true, Err(failure)) => {
+            respond("503 Service Unavailable", PLAIN_TEXT, &failure.to_string())
+        }
     }
     Ok(Exit::Done)
 }

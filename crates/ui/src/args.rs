@@ -180,7 +180,8 @@ pub enum Command {
     },
     /// Print metrics in OpenMetrics format.
     ///
-    /// To serve them on TCP port 7390, run `systemctl enable --now hotspare-metrics.socket`.
+    /// To serve them on TCP port 7390, run `systemctl enable --now hotspare-metrics.socket`. It also answers
+    /// /primary/GROUP with 200 on the primary and with 503 elsewhere, for the health check of a load balancer.
     Metrics {
         #[arg(long, hide = true)]
         http: bool,
@@ -420,12 +421,13 @@ pub struct Setup {
     /// Interface for addresses outside the nodes' subnets [default for a /32 or /128: that of the default route].
     #[arg(long, value_name = "NAME", requires = "address")]
     pub interface: Option<String>,
-    /// Program that makes the provider deliver the addresses to the node that runs it.
-    #[arg(long, value_name = "PROGRAM", requires = "address")]
+    /// Program that makes the provider deliver the addresses to the node that runs it. Without an address, it can
+    /// update a DNS record.
+    #[arg(long, value_name = "PROGRAM")]
     pub attach: Option<String>,
     /// Unit to make highly available, for example nginx.service. Repeat in start order. Given the main unit of an
     /// application, the command proposes the other units and the directories.
-    #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database"])]
+    #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database", "adopt"])]
     pub units: Vec<String>,
     /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
     /// one that has data, unless they already are its replicas.
@@ -442,7 +444,7 @@ pub struct Setup {
         conflicts_with = "by_hand"
     )]
     pub copy_from: Option<String>,
-    /// Take the addresses from the node that has them, stop keepalived, and convert the DRBD resource below --data.
+    /// Take over from keepalived with its addresses, checks and scripts, and convert the DRBD resource below --data.
     #[arg(long, conflicts_with_all = ["by_hand", "database", "disk", "size"])]
     pub adopt: bool,
     /// Node that only votes.

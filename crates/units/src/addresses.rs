@@ -14,7 +14,11 @@ pub const CLAIMERS_MAX: usize = 8;
 /// Adds these units to `files`, and returns their names in start order.
 pub fn render(group: &UnitNames, members: &Members, files: &mut Files) -> Vec<String> {
     if group.addresses.is_empty() {
-        return Vec::new();
+        files.extend(attach_units(
+            group,
+            &[group.data_units(), group.units.clone()].concat(),
+        ));
+        return group.attachments().map(|(unit, ..)| unit).collect();
     }
 
     let mut units = vec![group.served()];
@@ -168,9 +172,12 @@ fn route_argument(address: &Address, route: &Route) -> String {
 fn attach_units(group: &UnitNames, addresses: &[String]) -> Files {
     let mut files = Files::new();
     for (unit, address, attach) in group.attachments() {
+        let subject = address.map_or("the clients".into(), |it| {
+            format!("address {}", it.net.ip())
+        });
         let file = new_unit(
             "Makes the network deliver the address to this node, and keeps verifying that",
-            format!("Attach address {} of group {group}", address.net.ip()),
+            format!("Attach {subject} of group {group}"),
         )
         .manual("vip-claim(8)")
         .skip_in_maintenance(group)
@@ -182,8 +189,8 @@ fn attach_units(group: &UnitNames, addresses: &[String]) -> Files {
         .in_slice(group)
         .set("User", "root")
         .run("vip-claim")
-        .and(address.net)
-        .option("--interface", [&address.interface])
+        .and_all(address.map(|it| it.net.to_string()))
+        .option("--interface", address.map(|it| &it.interface))
         .and(format!(
             "--group {group} --interval {}ms --timeout {}ms --attach",
             attach.interval.as_millis(),

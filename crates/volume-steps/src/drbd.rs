@@ -5,11 +5,12 @@ use crate::{disk, probe, sandbox};
 use hotspare_backing::external::ExternalMetadata;
 use hotspare_backing::offline;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, process};
+use hotspare_os::{files, process, wait};
 use hotspare_protocol::adoption::{DrbdMount, DrbdResource, DrbdStep};
 use std::path::Path;
+use std::time::Duration;
 
-const IN_SYNC: &str = "UpToDate/UpToDate";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `drbdadm` with a verb and a resource, which may be empty.
 type Drbdadm<'a> = &'a dyn Fn(&str, &str) -> Result<String>;
@@ -23,6 +24,14 @@ fn drbdadm(verb: &str, resource: &str) -> Result<String> {
         .run()?
         .trim()
         .into())
+}
+
+/// Checks whether the disk `states` are those of two up-to-date replicas. A tiebreaker of DRBD 9 has no disk.
+fn is_in_sync(states: &str) -> bool {
+    let mut states = Vec::from_iter(states.split(['/', '\n']).map(str::trim));
+    let is_local_current = states.first() == Some(&"UpToDate");
+    states.retain(|it| *it != "Diskless");
+    is_local_current && states == ["UpToDate"; 2]
 }
 
 fn names(drbdadm: Drbdadm<'_>) -> Result<Vec<String>> {
@@ -92,7 +101,7 @@ fn describe_resources(drbdadm: Drbdadm<'_>) -> Result<Vec<DrbdResource>> {
         let mut mounted = mounts("--kernel", &device);
         let obstacle = if drbdadm("sh-dev", &name)? != device {
             Some("has several volumes; move its data with --data instead".into())
-        } else if state != IN_SYNC {
+        } else if !is_in_sync(&state) {
             Some(format!(
                 "has the disk states {state}; wait until both disks are up to date"
             ))
@@ -129,7 +138,7 @@ pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
         DrbdStep::Release(DrbdResource { name, device, .. }) => {
             process::run("umount", &[device])?;
             ensure!(
-                drbdadm("dstate", name)? == IN_SYNC,
+                is_in_sync(&drbdadm("dstate", name)?),
                 No,
                 "the disks of {name} are no longer both up to date"
             );
@@ -153,6 +162,7 @@ pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
             drbdadm("create-md --force", name)?;
             drbdadm("up", name)?;
             if *is_primary {
+                await_peer(name);
                 drbdadm("primary --force", name)?;
             }
             Ok(())
@@ -164,6 +174,7 @@ pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
             ..
         }) => {
             drbdadm("adjust", name)?;
+            await_peer(name);
             drbdadm("primary", name)?;
             if let Some(it) = mount
                 .as_ref()
@@ -177,6 +188,22 @@ pub(crate) fn run(local: &LocalVolume, step: &DrbdStep) -> Result {
             Ok(())
         }
     }
+}
+
+/// Gives the peer time to connect. With a fencing policy, a promotion would otherwise try to fence it.
+fn await_peer(name: &str) {
+    let is_connected = |state: &str| {
+        ![
+            "Connecting",
+            "WFConnection",
+            "WFReportParams",
+            "Unconnected",
+        ]
+        .contains(&state)
+    };
+    let _ = wait::until(CONNECT_TIMEOUT, 200, || {
+        drbdadm("cstate", name).is_ok_and(|it| it.lines().any(is_connected))
+    });
 }
 
 /// Fails if a replica could not be created on the disk, or be opened by its daemon. DRBD may still be using the disk.

@@ -395,13 +395,7 @@ impl GroupDriver {
     }
 
     fn failed_checks(&self) -> Vec<Reason> {
-        let effect_of = |index: usize| {
-            if self.config.checks[index].is_last_resort {
-                LastResort
-            } else {
-                Ineligible
-            }
-        };
+        let effect_of = |index: usize| self.config.checks[index].effect;
         let evaluate = |index: usize| match self.eligibility.checks.get(&(index + 1)) {
             Some((_, failure)) => failure.as_ref().map(|text| Reason {
                 effect: effect_of(index),

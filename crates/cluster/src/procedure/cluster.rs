@@ -75,7 +75,7 @@ fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
             VolumeAction::Import(pass) | VolumeAction::Export(pass) => match pass {
                 CopyPass { last: true, .. } => ("last pass, service stopped", true),
                 CopyPass { since: None, .. } => ("copying the data", true),
-                _ => ("copying recent changes", true),
+                _ => ("copying recent changes", hotspare_ui::detail::is_shown()),
             },
             VolumeAction::Reclaim => ("copying the data back", true),
             VolumeAction::SaveImage { .. } => ("saving the current data", true),
@@ -91,7 +91,7 @@ fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
         _ => return None,
     };
 
-    if !copies {
+    if !copies && hotspare_ui::detail::is_shown() {
         say_error!("hotspare: {node}: {label}");
     }
     copies.then(|| ProgressBar::new(label))

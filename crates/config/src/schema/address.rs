@@ -70,7 +70,7 @@ fn read_route(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawRoute> {
     })
 }
 
-fn read_attach(node: &KdlNode, problems: &mut Vec<Problem>) -> RawAttach {
+pub(super) fn read_attach(node: &KdlNode, problems: &mut Vec<Problem>) -> RawAttach {
     check_properties(node, &["interval", "timeout"], problems);
     reject_children(node, problems);
     let [interval, timeout] =

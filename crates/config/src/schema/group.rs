@@ -1,6 +1,8 @@
 //! Reads a `group` block.
 
-use super::{RawAddress, RawDisk, RawProbe, RawReplica, RawVolume, SeenKeywords, report_unknown};
+use super::{
+    RawAddress, RawAttach, RawDisk, RawProbe, RawReplica, RawVolume, SeenKeywords, report_unknown,
+};
 use crate::fields::{
     Spanned, arguments, check_properties, duration_argument, integer_argument, reject_children,
     report,
@@ -24,6 +26,7 @@ pub struct RawGroup {
     pub hold_down: Option<Spanned<Duration>>,
     pub moves_per_hour: Option<Spanned<i128>>,
     pub addresses: Vec<RawAddress>,
+    pub attach: Option<RawAttach>,
     pub on_quorum_loss: Option<Spanned<String>>,
     pub footprint: Option<Spanned<String>>,
     pub sync_paths: Vec<Spanned<String>>,
@@ -149,6 +152,9 @@ const SETTINGS: &[Setting] = &[
     }),
     many("address", |group, line| {
         group.addresses.extend(line.parse(super::address::read))
+    }),
+    once("attach", |group, line| {
+        group.attach = Some(line.parse(super::address::read_attach))
     }),
     many("unit", |group, line| {
         group.units.extend(line.words(1..=1, UNIT))

@@ -354,7 +354,10 @@ impl World {
             NodeRequest::Restarts { .. } => reply = json!(0),
             NodeRequest::Check { .. } | NodeRequest::Record { .. } => {}
             NodeRequest::Host { act } => match act {
-                HostAction::RetireKeepalived | HostAction::Reinstate { .. } => {
+                HostAction::RetireKeepalived { .. }
+                | HostAction::InstallScripts { .. }
+                | HostAction::CheckAddresses { .. }
+                | HostAction::Reinstate { .. } => {
                     unreachable!("no plan here adopts")
                 }
                 HostAction::StopGroup { .. } => self.set_standby(node, false),

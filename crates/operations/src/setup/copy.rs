@@ -14,6 +14,8 @@ pub struct Preparation {
     copy: Option<FileCopy>,
     /// The units that a standby gets only with the copy.
     pub new_units: Vec<String>,
+    /// The units for keepalived's notify scripts, which no node has yet.
+    pub scripts: Vec<String>,
     /// A group that has `sync-path` lines gains parts, which need more.
     pub adds_paths: bool,
 }
@@ -140,6 +142,10 @@ impl Preparation {
                 || self.new_units.iter().any(|it| finding.contains(it)))
     }
 
+    pub fn names_script(&self, finding: &str) -> bool {
+        self.scripts.iter().any(|it| finding.contains(it))
+    }
+
     pub fn creates_accounts(&self, node: &str) -> bool {
         self.copy
             .as_ref()
@@ -164,10 +170,15 @@ impl Preparation {
 
     pub fn summary(&self) -> String {
         let describe = |it: &FileCopy| {
+            let mut paths = it.group.sync_paths.clone();
+            if !hotspare_ui::detail::is_shown() && paths.len() > 4 {
+                paths.sort_by_key(String::len);
+                paths.splice(3.., [format!("and {} more", paths.len() - 3)]);
+            }
             format!(
                 "{}These paths will follow the primary: {}\n",
                 it.summary,
-                it.group.sync_paths.join(" ")
+                paths.join(" ")
             )
         };
         self.copy.iter().map(describe).collect()

@@ -93,6 +93,7 @@ impl<'a> Findings<'a> {
             preview
                 .warnings
                 .iter()
+                .filter(|text| !preparation.names_script(text))
                 .filter(|text| *node == group.candidates[0] || !preparation.may_solve(text))
                 .for_each(|text| nodes_by_text.entry(text).or_default().push(node));
         }

@@ -1,96 +1,411 @@
-//! Finds what would be lost if keepalived stopped.
+//! Turns the VRRP instances of all nodes into groups that behave like them. It does no I/O.
 
-use std::collections::BTreeSet;
+use hotspare_checks::programs::script_problem;
+use hotspare_cluster::lines::quoted_list;
+use hotspare_config::quoted;
+use hotspare_daemon::shell_quote;
+use hotspare_protocol::adoption::{Instance, Keepalived, SCRIPT_UNITS, Tracker};
+use hotspare_units::text::word;
+use ipnetwork::IpNetwork;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// The prefixes of keywords for which `setup` has no option.
-const UNSUPPORTED: [&str; 10] = [
-    "virtual_server",
-    "virtual_routes",
-    "virtual_rules",
-    "static_",
-    "use_vmac",
-    "use_ipvlan",
-    "notify",
-    "vrrp_notify",
-    "bfd_instance",
-    "include",
-];
-const CHECKS: [&str; 3] = ["track_script", "track_process", "track_file"];
+/// The instances that move together, as each node has them.
+pub struct Set<'a>(BTreeMap<&'a str, Vec<&'a Instance>>);
 
-/// Returns the first word of each statement, and whether it is in a list of addresses.
-fn statements(text: &str) -> Vec<(&str, bool)> {
-    let mut found = Vec::new();
-    let mut is_address = false;
-    for line in text
-        .lines()
-        .filter_map(|line| line.split(['#', '!']).next())
+/// What the command adds to the first group.
+#[derive(Default)]
+pub struct Given<'a> {
+    pub units: &'a [String],
+    pub has_checks: bool,
+    pub has_failback: bool,
+    pub has_budget: bool,
+    pub has_address_order: bool,
+    pub attach: Option<&'a String>,
+}
+
+/// The settings of a group, and what the plan says about them.
+#[derive(Default)]
+pub struct Translation {
+    pub lines: Vec<String>,
+    /// The unit files for the notify scripts, by name.
+    pub units: BTreeMap<String, String>,
+    pub notes: Vec<String>,
+    pub problems: Vec<String>,
+}
+
+fn networks(instance: &Instance) -> impl Iterator<Item = (&String, IpNetwork)> {
+    let addresses = instance.addresses.iter();
+    addresses.filter_map(|(interface, net)| Some((interface, net.parse().ok()?)))
+}
+
+/// Joins the instances that share an address or a sync group.
+pub fn sets<'a>(all: impl Iterator<Item = (&'a String, &'a Keepalived)>) -> Vec<Set<'a>> {
+    let mut sets: Vec<Set> = Vec::new();
+    for (node, instance) in all.flat_map(|(node, it)| it.instances.iter().map(move |it| (node, it)))
     {
-        for part in line.split_inclusive(['{', '}']) {
-            // A condition such as @alpha precedes its statement.
-            let mut words = part.trim_end_matches(['{', '}']).split_whitespace();
-            if let Some(word) = words.find(|word| !word.starts_with('@')) {
-                found.push((word, is_address));
-                is_address |= word.starts_with("virtual_ipaddress");
+        let is_related = |set: &mut Set| {
+            let shares_group =
+                |it: &Instance| it.sync_group.is_some() && it.sync_group == instance.sync_group;
+            networks(instance).any(|(_, net)| set.ips().contains(&net.ip()))
+                || set.instances().any(shares_group)
+        };
+        let place = sets.iter_mut().position(is_related).unwrap_or(sets.len());
+        let mut joined = Set(BTreeMap::new());
+        for (node, instances) in Vec::from_iter(sets.extract_if(.., is_related))
+            .into_iter()
+            .flat_map(|it| it.0)
+        {
+            joined.0.entry(node).or_default().extend(instances);
+        }
+        joined.0.entry(node).or_default().push(instance);
+        sets.insert(place, joined);
+    }
+    sets
+}
+
+/// Returns one command that runs each node's own. A node without one succeeds.
+fn per_node(commands: &BTreeMap<&str, Option<&Vec<String>>>) -> Vec<String> {
+    if let [Some(same)] = Vec::from_iter(BTreeSet::from_iter(commands.values()))[..] {
+        return same.to_vec();
+    }
+    let mut script = "case $(uname -n) in ".to_owned();
+    for (node, command) in commands
+        .iter()
+        .filter_map(|(node, it)| Some((node, (*it)?)))
+    {
+        let words = Vec::from_iter(command.iter().map(|it| shell_quote(it).to_string()));
+        script += &format!("{node}|{node}.*) exec {};; ", words.join(" "));
+    }
+    vec!["/bin/sh".into(), "-c".into(), script + "esac"]
+}
+
+impl<'a> Set<'a> {
+    fn instances(&self) -> impl Iterator<Item = &'a Instance> {
+        self.0.values().flatten().copied()
+    }
+
+    pub fn ips(&self) -> BTreeSet<IpAddr> {
+        self.instances()
+            .flat_map(networks)
+            .map(|(_, net)| net.ip())
+            .collect()
+    }
+
+    pub fn name(&self) -> &'a str {
+        let first = self.instances().next().expect("a set has an instance");
+        first.sync_group.as_ref().unwrap_or(&first.name)
+    }
+
+    pub fn peers(&self) -> impl Iterator<Item = &'a String> {
+        self.instances().flat_map(|it| &it.peers)
+    }
+
+    /// Returns the longest time between two advertisements, in seconds.
+    pub fn interval(&self) -> f64 {
+        self.instances().map(|it| it.interval).fold(0.0, f64::max)
+    }
+
+    /// Returns the priority of `node` while all its checks pass.
+    pub fn priority(&self, node: &str) -> i32 {
+        let of = |it: &&Instance| {
+            it.priority + it.trackers.iter().map(|it| it.weight.max(0)).sum::<i32>()
+        };
+        self.0
+            .get(node)
+            .into_iter()
+            .flatten()
+            .map(of)
+            .max()
+            .unwrap_or(0)
+    }
+
+    fn preempts(&self, node: &str) -> bool {
+        self.0.get(node).into_iter().flatten().any(|it| it.preempts)
+    }
+
+    /// Translates the set for a group `name`, whose first candidate has the addresses.
+    pub fn translate(&self, name: &str, candidates: &[String], given: &Given) -> Translation {
+        let mut result = Translation::default();
+        let first = &candidates[0];
+        let best_other = candidates[1..]
+            .iter()
+            .max_by_key(|it| self.priority(it))
+            .unwrap_or(first);
+        let lead = self.priority(first) - self.priority(best_other);
+        if given.has_failback {
+            // The command has the line.
+        } else if lead > 0 && self.preempts(first) {
+            result.lines.push("failback \"auto\"".into());
+        } else if lead < 0 && self.preempts(best_other) {
+            result.notes.push(format!(
+                "keepalived would return the address to {best_other}, but {first} has it now and will keep it. \
+                 To change that, reorder `candidates` and add `failback \"auto\"`"
+            ));
+        }
+        let delay = self
+            .instances()
+            .map(|it| it.preempt_delay)
+            .fold(0.0, f64::max);
+        result
+            .lines
+            .extend((delay > 0.0).then(|| format!("hold-down \"{delay}s\"")));
+        if self.interval() > 1.0 && !given.has_budget {
+            result.lines.push(format!(
+                "outage-budget \"{}s\"",
+                (3.0 * self.interval()).min(66.0)
+            ));
+        }
+
+        let yields = self.preempts(best_other) || !self.0.contains_key(best_other.as_str());
+        self.add_checks(yields.then_some(lead), given, &mut result);
+        self.add_scripts(name, &mut result);
+        if !result.units.is_empty() && !given.has_address_order {
+            result.lines.push("address-order \"first\"".into());
+        }
+        self.add_addresses(candidates, given, &mut result);
+        result
+    }
+
+    /// Adds the tracked scripts and interfaces. A weight moves the address only if it exceeds the holder's `lead`.
+    fn add_checks(&self, lead: Option<i32>, given: &Given, result: &mut Translation) {
+        let mut seen = BTreeSet::new();
+        let trackers = |node: &str| self.0[node].iter().flat_map(|it| &it.trackers);
+        for tracker in self
+            .0
+            .keys()
+            .flat_map(|it| trackers(it))
+            .filter(|it| seen.insert(&it.name))
+        {
+            let Tracker {
+                name,
+                interval,
+                timeout,
+                rise,
+                fall,
+                weight,
+                ..
+            } = tracker;
+            let own = |node: &'a str| {
+                (
+                    node,
+                    trackers(node)
+                        .find(|it| it.name == *name)
+                        .map(|it| &it.command),
+                )
+            };
+            if let Some(problem) = script_problem(given.units, &tracker.text) {
+                if given.has_checks {
+                    result.notes.push(format!("the script {name} is not carried over, because --check or --unit replaces it"));
+                } else {
+                    result.problems.push(format!(
+                        "the script {name} {problem}, and give it the weight 0. Or replace it with --check UNIT"
+                    ));
+                }
+                continue;
             }
-            is_address &= !part.ends_with('}');
+            let effect = match weight {
+                0 => "",
+                _ if lead.is_some_and(|lead| weight.abs() > lead) => " effect=\"last-resort\"",
+                _ => {
+                    result.notes.push(format!(
+                        "the check {name} will only warn, because its weight never moves the address. For a failover, \
+                         change its `effect` to \"last-resort\""
+                    ));
+                    " effect=\"warning\""
+                }
+            };
+            let command = quoted_list(per_node(&self.0.keys().copied().map(own).collect()));
+            result.lines.push(format!(
+                "check \"exec\" {command} interval=\"{interval}s\" timeout=\"{timeout}s\" rise={rise} fall={fall}{effect}"
+            ));
         }
     }
-    found
-}
 
-pub fn has_keyword(text: &str, keyword: &str) -> bool {
-    statements(text).contains(&(keyword, false))
-}
-
-/// Lists what the configuration `text` manages besides `adopted`.
-pub fn losses(text: &str, adopted: &[IpAddr], has_checks: bool) -> BTreeSet<String> {
-    let describe = |(word, is_address): (&str, bool)| {
-        if is_address {
-            let ip = word.split('/').next()?.parse();
-            (!ip.is_ok_and(|ip| adopted.contains(&ip)))
-                .then(|| format!("keepalived also manages {word}; add it with --address"))
-        } else if CHECKS.contains(&word) && !has_checks {
-            Some(format!(
-                "keepalived's {word} would be lost; replace it with --check"
-            ))
-        } else {
-            UNSUPPORTED.iter().any(|it| word.starts_with(it)).then(|| format!("keepalived's {word} would be lost; see guides/from-keepalived.md, then remove it and reload keepalived"))
+    /// Adds a unit for each notify script. Like keepalived, the role neither waits for it nor fails with it.
+    fn add_scripts(&self, group: &str, result: &mut Translation) {
+        for (keyword, state) in [("unit", "master"), ("standby-unit", "backup")] {
+            let scripts = |node: &'a str| {
+                let of = |it: &&'a Instance| {
+                    if state == "master" {
+                        &it.on_master
+                    } else {
+                        &it.on_backup
+                    }
+                };
+                let mut seen = BTreeSet::new();
+                Vec::from_iter(
+                    self.0[node]
+                        .iter()
+                        .flat_map(of)
+                        .filter(|it| seen.insert(*it)),
+                )
+            };
+            for index in 0..self.0.keys().map(|it| scripts(it).len()).max().unwrap_or(0) {
+                let commands = self
+                    .0
+                    .keys()
+                    .map(|node| (*node, scripts(node).get(index).copied()));
+                let command =
+                    Vec::from_iter(per_node(&commands.collect()).iter().map(|it| word(it)));
+                let name = format!("{SCRIPT_UNITS}{group}-{state}-{}.service", index + 1);
+                let text = format!(
+                    "[Unit]\nDescription=Former {state} script of keepalived\n\n[Service]\nRemainAfterExit=yes\nExecStart=-{}\n",
+                    command.join(" ")
+                );
+                result.lines.push(format!("{keyword} {}", quoted(&name)));
+                result.units.insert(name, text);
+            }
         }
-    };
-    statements(text).into_iter().filter_map(describe).collect()
+    }
+
+    fn add_addresses(&self, candidates: &[String], given: &Given, result: &mut Translation) {
+        let of = |node: &String| self.0.get(node.as_str()).into_iter().flatten().copied();
+        let mut routes = Vec::from_iter(of(&candidates[0]).flat_map(|it| &it.routes));
+        for (interface, net) in of(&candidates[0]).flat_map(networks) {
+            let own = routes.extract_if(.., |route| {
+                route.destination.contains(':') == net.is_ipv6()
+                    && route.interface.as_ref().is_none_or(|it| it == interface)
+                    && route
+                        .source
+                        .as_ref()
+                        .is_none_or(|it| *it == net.ip().to_string())
+            });
+            let mut block = String::new();
+            for route in own {
+                let destination = if route.destination.ends_with("/0") {
+                    "default"
+                } else {
+                    &route.destination
+                };
+                block += &format!(" route {}", quoted(destination));
+                block.extend(route.via.iter().map(|it| format!(" via={}", quoted(it))));
+                block.extend(route.metric.map(|it| format!(" metric={it}")));
+                block += ";";
+            }
+            block.extend(given.attach.map(|it| format!(" attach {};", quoted(it))));
+            let block = if block.is_empty() {
+                block
+            } else {
+                format!(" {{{block} }}")
+            };
+            result.lines.push(format!(
+                "address \"{net}\" interface={}{block}",
+                quoted(interface)
+            ));
+            for node in &candidates[1..] {
+                let mut theirs = of(node).flat_map(networks);
+                if let Some((other, _)) =
+                    theirs.find(|(other, it)| it.ip() == net.ip() && *other != interface)
+                {
+                    result.lines.push(format!(
+                        "address \"{net}\" interface={} node={}",
+                        quoted(other),
+                        quoted(node)
+                    ));
+                }
+            }
+        }
+        result.problems.extend(routes.iter().map(|route| {
+            format!(
+                "the route to {} does not use the interface and source of a virtual address; add and delete it in \
+                 notify_master and notify_backup scripts instead, and reload keepalived",
+                route.destination
+            )
+        }));
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_what_is_not_adopted_is_a_loss() {
-        for (text, expected) in [
-            (
-                "virtual_ipaddress { 192.0.2.9 }\r\nunicast_peer {\n192.0.2.2\n}",
-                None,
-            ),
-            (
-                "! notify x\n # use_vmac\nnotification_email { a@example.org }",
-                None,
-            ),
-            (
-                "virtual_ipaddress\n{\n192.0.2.9/24 dev eth0\n192.0.2.8/24 # web\n}",
-                Some("192.0.2.8/24"),
-            ),
-            ("virtual_ipaddress_excluded { $VIP }", Some("$VIP")),
-            ("@alpha notify_master /bin/x", Some("notify_master")),
-            ("vrrp_instance a { track_script { x } }", Some("--check")),
-            ("virtual_server 192.0.2.9 80 {", Some("virtual_server")),
-        ] {
-            let found = losses(text, &["192.0.2.9".parse().unwrap()], false);
-            assert_eq!(found.len(), expected.iter().count(), "{text}");
-            assert!(
-                found.iter().all(|it| it.contains(expected.unwrap())),
-                "{found:?}"
-            );
+    fn instance(host: u8, priority: i32, weight: i32) -> Instance {
+        Instance {
+            name: format!("vi{host}"),
+            priority,
+            preempts: true,
+            interval: 1.0,
+            addresses: vec![("eth0".into(), format!("192.0.2.{host}/24"))],
+            trackers: vec![Tracker {
+                weight,
+                ..Tracker::new("up", vec!["/bin/up".into()])
+            }],
+            ..Instance::default()
         }
+    }
+
+    fn translate(alpha: Vec<Instance>, beta: Vec<Instance>) -> Vec<Translation> {
+        let nodes = ["alpha", "beta"].map(String::from);
+        let all = [alpha, beta].map(|instances| Keepalived {
+            instances,
+            ..Keepalived::default()
+        });
+        let sets = sets(nodes.iter().zip(&all));
+        sets.iter()
+            .map(|it| it.translate("web", &nodes, &Given::default()))
+            .collect()
+    }
+
+    #[test]
+    fn a_check_moves_the_address_only_if_it_did_so_before() {
+        for (weight, preempts, effect) in [
+            (0, false, "fall=1"),
+            (11, true, "\"last-resort\""),
+            (-11, true, "\"last-resort\""),
+            (-10, true, "\"warning\""),
+            (-50, false, "\"warning\""),
+        ] {
+            let [alpha, beta] = [110, 100].map(|it| Instance {
+                preempts,
+                ..instance(9, it, weight)
+            });
+            let lines = translate(vec![alpha], vec![beta]).remove(0).lines;
+            let check = lines.iter().find(|it| it.starts_with("check")).unwrap();
+            assert!(check.ends_with(effect), "{weight}: {check}");
+            assert_eq!(lines.contains(&"failback \"auto\"".into()), preempts);
+        }
+    }
+
+    #[test]
+    fn only_a_sync_group_joins_instances() {
+        let both = |group: Option<&str>| {
+            Vec::from([8, 9].map(|host| Instance {
+                sync_group: group.map(String::from),
+                ..instance(host, 100, 0)
+            }))
+        };
+        assert_eq!(translate(both(None), both(None)).len(), 2);
+        let [joined] = &translate(both(None), both(Some("all")))[..] else {
+            panic!()
+        };
+        let count = |keyword| {
+            joined
+                .lines
+                .iter()
+                .filter(|it| it.starts_with(keyword))
+                .count()
+        };
+        assert_eq!((count("address"), count("check")), (2, 1));
+    }
+
+    #[test]
+    fn each_node_runs_its_own_notify_script() {
+        let [alpha, beta] = ["to beta", "50%"].map(|peer| Instance {
+            on_master: vec![vec!["/bin/up".into(), peer.into()]],
+            on_backup: vec![vec!["/bin/down".into()]],
+            ..instance(9, 100, 0)
+        });
+        let units = translate(vec![alpha], vec![beta]).remove(0).units;
+        let [backup, master] = &Vec::from_iter(units.into_values())[..] else {
+            panic!()
+        };
+        assert!(backup.ends_with("ExecStart=-/bin/down\n"));
+        assert!(
+            master.contains(
+                "$$(uname -n) in alpha|alpha.*) exec /bin/up 'to beta';; beta|beta.*) exec /bin/up"
+            ),
+            "{master}"
+        );
     }
 }

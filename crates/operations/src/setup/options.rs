@@ -93,12 +93,21 @@ impl SetupOptions {
         }
     }
 
+    pub fn budget_line(&self) -> Option<String> {
+        let seconds = self.outage_budget?.as_millis() as f64 / 1e3;
+        Some(format!("outage-budget \"{seconds}s\""))
+    }
+
     /// Returns the group's lines for the options that are settings or checks.
     pub fn setting_lines(&self) -> impl Iterator<Item = String> {
         let lines = [
             self.args.group.failback.then(|| "failback \"auto\"".into()),
-            self.outage_budget
-                .map(|budget| format!("outage-budget \"{}s\"", budget.as_millis() as f64 / 1e3)),
+            self.budget_line(),
+            self.args
+                .attach
+                .as_ref()
+                .filter(|_| self.args.addresses.is_empty() && !self.args.adopt)
+                .map(|program| format!("attach {}", quoted(program))),
             self.args
                 .group
                 .hostname

@@ -5,7 +5,7 @@ use hotspare_cluster::lines::quoted_list;
 use hotspare_cluster::preflight_error;
 use hotspare_cluster::quorum_disk::{DiskPlan, line};
 use hotspare_cluster::refuse;
-use hotspare_config::{Config, PATH};
+use hotspare_config::{Config, PATH, WITH_UNITS};
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_ui::args::PairOptions;
@@ -38,6 +38,7 @@ fn is_chosen(pair: &PairOptions) -> bool {
 pub fn failover(pair: &PairOptions) -> Option<&'static str> {
     pair.manual_failover
         .then_some("manual")
+        .or(pair.allow_split.then_some(WITH_UNITS))
         .or(pair.address_failover.then_some("address"))
 }
 
@@ -121,8 +122,15 @@ pub fn check_existing(pair: &PairOptions, config: &Config) -> Result {
     {
         return Err(other_disk(device));
     }
-    if let Some(mode) = failover(pair).filter(|mode| config.failover() != Some(mode)) {
-        refuse!("the existing {PATH} has no {mode} failover; omit --{mode}-failover");
+    if let Some(mode) =
+        failover(pair).filter(|mode| !config.failover().is_some_and(|it| it.starts_with(mode)))
+    {
+        let option = if pair.allow_split {
+            "allow-split".into()
+        } else {
+            format!("{mode}-failover")
+        };
+        refuse!("the existing {PATH} has no {mode} failover; omit --{option}");
     }
     Ok(())
 }
@@ -170,6 +178,9 @@ pub fn render(pair: &PairOptions, nodes: &[String], disk: &str) -> String {
 
 /// Describes the choice for the confirmation prompt.
 pub fn summary(pair: &PairOptions, disk: Option<&DiskPlan>) -> String {
+    if pair.allow_split {
+        return "There is no third vote: if the network splits, each half can have the address and run the units.\n".into();
+    }
     if pair.address_failover {
         return "There is no third vote: if the network splits, each half can have the address.\n"
             .into();
@@ -190,13 +201,13 @@ mod tests {
         quorum_disk: None,
         manual_failover: true,
         address_failover: false,
+        allow_split: false,
     };
 
     fn with_disk(device: &str) -> PairOptions {
         PairOptions {
             quorum_disk: Some(device.into()),
-            manual_failover: false,
-            address_failover: false,
+            ..PairOptions::default()
         }
     }
 

@@ -45,7 +45,8 @@ pub fn render_config(
         let voters = quoted_list(args.nodes.iter().filter(|name| Some(*name) != last));
         text += &format!("voters {voters}\n");
     }
-    text + &pair::render(&args.pair, &args.nodes, disk) + &render_group(options, plan, all)
+    text += &(pair::render(&args.pair, &args.nodes, disk) + &render_group(options, plan, all));
+    text + options.adoption.as_ref().map_or("", |it| &it.other_groups)
 }
 
 pub fn render_group(options: &SetupOptions, plan: &Layout, all: &FactsByNode) -> String {
@@ -61,7 +62,7 @@ pub fn render_group(options: &SetupOptions, plan: &Layout, all: &FactsByNode) ->
         .units
         .iter()
         .for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
-    text.extend(options.adoption.iter().map(|it| it.volume_lines.as_str()));
+    text.extend(options.adoption.iter().map(|it| it.lines.as_str()));
     text + &addresses::render(options, &plan.candidates, all) + "}\n"
 }
 

@@ -11,6 +11,7 @@ use hotspare_os::prelude::*;
 use hotspare_protocol::session::{Commit, HostAction};
 use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
+use std::collections::BTreeSet;
 
 #[derive(Clone)]
 pub struct Deployment {
@@ -38,20 +39,24 @@ impl Deployment {
         self.adoption.as_ref().is_some_and(|it| it.has_data)
     }
 
-    /// Keeps the standbys from winning against the node that has the adopted addresses, and returns them.
-    fn hold_standbys(&self, plan: &mut Plan) -> &[String] {
+    /// Keeps the standbys from winning against the nodes that have the adopted addresses, and returns them.
+    fn hold_standbys(&self, plan: &mut Plan) -> BTreeSet<String> {
         let is_needed = self
             .adoption
             .as_ref()
             .is_some_and(|it| !it.is_committed && !it.has_data);
-        let Some(config) = parse(&self.text).ok().filter(|_| is_needed) else {
-            return &[];
-        };
-        let standbys = &self.candidates[1..];
-        standbys
-            .iter()
-            .for_each(|node| plan.stop_standby(node, &config.groups[0].name, false));
-        standbys
+        let config = parse(&self.text).ok().filter(|_| is_needed);
+        let mut held = BTreeSet::new();
+        for group in config.iter().flat_map(|it| &it.groups) {
+            for node in group.candidates[1..]
+                .iter()
+                .filter(|it| *it != self.source())
+            {
+                plan.stop_standby(node, &group.name, false);
+                held.insert(node.clone());
+            }
+        }
+        held
     }
 
     fn others(&self) -> impl Iterator<Item = &String> {
@@ -108,7 +113,12 @@ impl Deployment {
                 .iter()
                 .chain(group.replica.iter().map(|it| &it.unit))
         });
-        units.all(|unit| self.facts[self.source()].installed.contains(unit))
+        let is_script = |unit| {
+            self.adoption
+                .as_ref()
+                .is_some_and(|it| it.scripts.contains_key(unit))
+        };
+        units.all(|unit| self.facts[self.source()].installed.contains(unit) || is_script(unit))
             && config.volumes().count()
                 == usize::from(self.migration.is_some() || self.adopts_data())
             && groups().flat_map(|group| &group.replica).count() == self.database.iter().count()
@@ -129,6 +139,9 @@ impl Deployment {
         self.migration
             .iter()
             .for_each(|migration| migration.prepare(&mut plan));
+        if let Some(adoption) = &self.adoption {
+            adoption.install_scripts(&mut plan, &self.candidates);
+        }
         self.others()
             .for_each(|node| plan.run(node, self.install(node)));
         let mut commit = Commit {
@@ -141,7 +154,7 @@ impl Deployment {
                 .into_iter()
                 .for_each(|it| plan.run(node, it))
         };
-        let mut held: &[String] = &[];
+        let mut held = BTreeSet::new();
         if self.migration.is_none() && self.database.is_none() && self.adoption.is_none() {
             // The service keeps running until the group has a primary. The preferred node starts first, so that it wins.
             plan.commit_with(source, commit);
@@ -188,6 +201,7 @@ impl Deployment {
         }
         held.iter().for_each(|node| plan.resume(node));
         if let Some(adoption) = &self.adoption {
+            adoption.check_addresses(&mut plan, &self.text);
             adoption.convert_standby(&mut plan, &self.text, &self.candidates);
         }
         if self.database.is_some() {
@@ -229,8 +243,8 @@ impl Deployment {
                 .collect();
             if let Some(adoption) = &self.adoption {
                 plan.cleanup.extend(
-                    self.candidates[1..]
-                        .iter()
+                    adoption
+                        .backups()
                         .map(|node| (node.clone(), adoption.reinstate(node))),
                 );
             }

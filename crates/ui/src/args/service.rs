@@ -45,6 +45,9 @@ pub struct PairOptions {
     /// the addresses.
     #[arg(long, conflicts_with_all = ["witness", "manual_failover", "quorum_disk"])]
     pub address_failover: bool,
+    /// Let such a pair have units too. If the network splits, they can run on both nodes.
+    #[arg(long, requires = "address_failover")]
+    pub allow_split: bool,
 }
 
 #[derive(Debug, Default, Args)]

@@ -105,3 +105,17 @@ fn wiped_metadata_is_no_error() {
     };
     assert!(!has_metadata(&wiped, "r0").unwrap());
 }
+
+#[test]
+fn a_tiebreaker_is_no_outdated_disk() {
+    for (states, expected) in [
+        ("UpToDate/UpToDate", true),
+        ("UpToDate/Diskless/UpToDate", true),
+        ("UpToDate/UpToDate\nDiskless", true),
+        ("UpToDate/Diskless", false),
+        ("Diskless/UpToDate/UpToDate", false),
+        ("UpToDate/Inconsistent/Diskless", false),
+    ] {
+        assert_eq!(is_in_sync(states), expected, "{states}");
+    }
+}
