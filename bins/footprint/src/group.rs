@@ -65,6 +65,8 @@ pub struct GroupMonitor {
     repairs: RepairWatch,
     databases: DatabaseWatch,
     known_databases: BTreeMap<String, String>,
+    /// It degrades the group even without `footprint "enforce"`.
+    database_fault: Option<String>,
     /// The service is faulty on the primary.
     awaits_repair: bool,
     /// The next round is due early, because it may confirm or clear a finding.
@@ -119,6 +121,10 @@ impl GroupMonitor {
                     .map(|text| format!("{text} (hotspare drift)")),
             );
         }
+        let database = self.database_fault.clone();
+        findings
+            .faults
+            .extend(database.filter(|it| !findings.faults.contains(it)));
         self.is_unsettled |= !findings.faults.is_empty() || std::mem::take(&mut self.awaits_repair);
 
         for text in findings.faults.iter_mut().chain(&mut findings.notices) {
@@ -163,6 +169,10 @@ impl GroupMonitor {
         })?;
         self.databases.used.clear();
         self.known_databases = footprint.databases.clone();
+        let mut unaccepted = footprint.databases.clone();
+        unaccepted.retain(|directory, _| footprint.data.contains_key(directory));
+        self.database_fault = summarise(&unaccepted.into_values().collect())
+            .map(|unit| format!("it uses the database {unit}, which does not fail over with it"));
         let mut findings = self.compare(group, &footprint, &round.scope)?;
 
         // A group that is monitored by default stays quiet while all is well. `hotspare drift` shows the limitation.
@@ -214,12 +224,6 @@ impl GroupMonitor {
         };
 
         let mut faults = Vec::new();
-        let databases = footprint.databases.iter();
-        let databases = databases.filter(|(directory, _)| footprint.data.contains_key(*directory));
-        let units = summarise(&databases.map(|(_, unit)| unit.clone()).collect());
-        faults.extend(
-            units.map(|it| format!("it uses the database {it}, which does not fail over with it")),
-        );
         let (named, local) = footprint
             .data
             .keys()

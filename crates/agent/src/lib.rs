@@ -48,6 +48,9 @@ pub fn serve() -> Result<Exit> {
     let Envelope { request, recipient } = serde_json::from_str(&text)
         .context(Exit::Usage, "this version does not support the request")?;
 
+    if matches!(request, NodeRequest::Predict { .. } | NodeRequest::Apply) {
+        hotspare_ui::detail::hide(); // The caller says that it has applied the configuration.
+    }
     let file = select(recipient, &request);
     let reports_progress = request.reports_progress();
     let reply = match file {

@@ -3,7 +3,7 @@
 mod cluster;
 pub mod components;
 pub mod containers;
-mod dependencies;
+pub mod dependencies;
 pub mod devices;
 pub mod health;
 pub mod host;

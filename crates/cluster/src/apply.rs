@@ -255,7 +255,9 @@ fn activate(
     }
 
     hotspare_node::nftables::repair();
-    say!("{PATH} is applied on this node");
+    if hotspare_ui::detail::is_shown() {
+        say!("{PATH} is applied on this node");
+    }
     hotspare_checks::notes(config)
         .iter()
         .for_each(|note| say_error!("hotspare: {note}"));

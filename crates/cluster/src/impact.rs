@@ -51,7 +51,7 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
     let names = before.groups.iter().map(|group| group.name.as_str());
     let primary_for: Vec<&str> = names.filter(|name| facts.is_primary(name)).collect();
     let mut moves = placement_changes(before, after, &facts.me, &primary_for);
-    if moves.is_empty() {
+    if moves.is_empty() && hotspare_ui::detail::is_shown() {
         moves.push("the configuration moves no group to another node".into());
     }
     Ok([deferred_changes(before, after, &primary_for), moves].concat())

@@ -6,6 +6,7 @@ use super::hints::{self, Hints};
 use super::{choice, places, preview, versions};
 use hotspare_address::servers::{self, Endpoint, Server};
 use hotspare_bus::Unit;
+use hotspare_checks::dependencies;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::is_own_unit;
 use hotspare_node::{node, slice};
@@ -85,6 +86,18 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
         units.push(part);
     }
     let mut units = machine.in_start_order(&units);
+    let found = Vec::from_iter(units.iter().map(|it| it.name.clone()));
+    let all = [own.clone(), with_members(&found)].concat();
+    for started in dependencies::outside(&loaded, all, &taken) {
+        let place = units.iter().position(|it| it.name == started.user);
+        let part = Part::new(
+            &started.unit,
+            Some(format!("only {} starts it", started.user)),
+        );
+        if started.is_private {
+            units.insert(place.unwrap_or(0), part);
+        }
+    }
 
     let data = machine.state_directories(&parts);
     let copied = match copies {

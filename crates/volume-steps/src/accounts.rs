@@ -11,7 +11,6 @@ use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
 use hotspare_config::limits::SHOWN;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::say;
 use hotspare_ipc::health::runs_here;
 use hotspare_ipc::{Client, ControlError, ControlRequest, Role};
 use hotspare_node::{control, slice, units};
@@ -138,7 +137,7 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
                 .filter(|it| dry_run && !local.contains_key(*it) && !exists(database.name, it)),
         );
         for name in &missing {
-            let mut ids = [wanted[*name]].into_iter().chain(SPARE_IDS);
+            let mut ids = [wanted[*name]].into_iter().chain(SPARE_IDS.rev());
             let free = ids.find(|id| !local.values().any(|it| it == id) && !is_known(*id));
             local.extend(free.map(|id| (name.to_string(), id)));
         }
@@ -423,10 +422,6 @@ impl Database {
     fn change_id(&self, name: &str, change: IdChange, scope: &LocalScope) -> Result {
         let Database { noun, label, .. } = self;
         let root = Path::new("/");
-        say!(
-            "changing the {label} of {name} and its files to {}",
-            change.to
-        );
         let result = change.apply(root, scope).and_then(|()| {
             nix::unistd::sync();
             process::run(

@@ -60,7 +60,7 @@ with subtest("a script gets what it asks for, with the missing account, and rest
 
 with subtest("the database that stays behind is reported with the command that adds it"):
     alpha.wait_until_succeeds(f"(hotspare status || true) | grep 'uses the database {DATABASE}'", timeout=60)
-    alpha.fail("hotspare status")
+    t.assertIn("DEGRADED shop", alpha.fail("hotspare status"))
     command = re.search(r"To add it, run: (.*)", alpha.fail("hotspare drift --group shop"))[1]
     refuse(alpha, command.replace("--copy-from alpha", "--copy-from beta"), "no changes were made")
     output = run(alpha, f"{command} --size 200M")
