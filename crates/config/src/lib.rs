@@ -53,7 +53,7 @@ pub use keys::parse_key;
 pub use keywords::ALL as KEYWORDS;
 pub use links::Link;
 pub use load::{LoadError, load, load_from, read_as_standard_kdl};
-pub use locations::is_volatile;
+pub use locations::{is_system_directory, is_volatile};
 pub use own_units::is_own_unit;
 pub use pair::WITH_UNITS;
 pub use ports::keep_volume_ports;

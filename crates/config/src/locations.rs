@@ -42,8 +42,24 @@ const VOLATILE: &[&str] = &[
     "/var/tmp",
 ];
 
+#[must_use]
 pub fn is_system_directory(path: &Path) -> bool {
-    path == Path::new("/var") || SYSTEM.iter().any(|tree| path.starts_with(tree))
+    let is_system = path == Path::new("/var") || SYSTEM.iter().any(|tree| path.starts_with(tree));
+    is_system && !is_local_application(path)
+}
+
+/// Recognises a directory of its own that an application has in /usr/local.
+fn is_local_application(path: &Path) -> bool {
+    let Ok(rest) = path.strip_prefix("/usr/local") else {
+        return false;
+    };
+    let shared = [
+        "", "games", "include", "lib", "lib64", "libexec", "man", "share", "src", "var", "var/lib",
+    ];
+    !shared.map(Path::new).contains(&rest)
+        && !["bin", "etc", "sbin", "lib/systemd"]
+            .iter()
+            .any(|it| rest.starts_with(it))
 }
 
 /// Checks whether the system may delete the file at `path`.
@@ -56,7 +72,7 @@ pub fn is_volatile(path: &Path) -> bool {
 
 fn must_stay_local(path: &Path) -> bool {
     let overlaps = |tree: &&str| path.starts_with(tree) || Path::new(tree).starts_with(path);
-    SYSTEM.iter().chain(LOCAL).chain(STATE).any(overlaps)
+    SYSTEM.iter().chain(LOCAL).chain(STATE).any(overlaps) && !is_local_application(path)
         || STATE
             .iter()
             .any(|tree| path.to_string_lossy().starts_with(&format!("{tree}-")))
@@ -152,5 +168,24 @@ fn storage_problem(file: &Path, mount_points: &BTreeSet<PathBuf>) -> Option<Stri
             place.display()
         )),
         None => is_volatile(file).then(|| "the system deletes temporary files there".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_application_has_a_mount_point_in_usr_local() {
+        for (path, expected) in [
+            ("/usr/local/shop", false),
+            ("/usr/local/var/shop", false),
+            ("/usr/local", true),
+            ("/usr/local/var", true),
+            ("/usr/local/bin/shop", true),
+            ("/usr/share/shop", true),
+        ] {
+            assert_eq!(is_system_directory(Path::new(path)), expected, "{path}");
+        }
     }
 }

@@ -155,8 +155,8 @@ pub fn data_directory(directory: &Path, mounts: &[PathBuf]) -> Option<PathBuf> {
 /// Checks whether a standby can do without `directory`. Home directories hold the keys for SSH logins.
 pub fn can_replicate(directory: &Path) -> bool {
     !DATA_PARENTS.map(Path::new).contains(&directory)
-        && (directory.starts_with("/usr/local")
-            || !is_below(directory, &["/home", "/root", "/usr"]))
+        && !is_below(directory, &["/home", "/root"])
+        && !hotspare_config::is_system_directory(directory)
 }
 
 /// Returns where a file that was written in `directory` may be now. Maildirs and other stores stage files in `tmp`.

@@ -11,6 +11,7 @@ from ..workload import VOTERS, Workload
 ADDRESS, ROUTER = "203.0.113.7", "192.0.2.11"
 BROKEN = "/run/provider-broken"
 API_OUTAGE = 8
+ESCALATION = 120
 GATEWAY_UNIT = f"""[Unit]
 Before=network.target
 [Service]
@@ -29,7 +30,8 @@ def start_provider(testbed: Testbed) -> None:
     )
     for name in (*VOTERS, "client"):
         testbed[name].copy_text("/etc/systemd/system/gateway.service", GATEWAY_UNIT)
-        testbed[name].succeed(f"echo {ROUTER} api.provider.example >> /etc/hosts; systemctl enable --now gateway")
+        testbed[name].copy_text("/etc/systemd/system.conf", f"[Manager]\nDefaultEnvironment=HCLOUD_ENDPOINT=http://{ROUTER}/v1\n")
+        testbed[name].succeed("systemctl daemon-reexec; systemctl enable --now gateway")
 
 
 def expect_outage(trial: Trial, at_least: float, at_most: float) -> None:
@@ -46,12 +48,11 @@ def address_survives_provider_faults(trial: Trial) -> None:
         node.crash()
 
     trial.fail_over(cut_power_during_api_outage, lambda node: node.start())
-    expect_outage(trial, API_OUTAGE - 1, API_OUTAGE + 3)
+    expect_outage(trial, API_OUTAGE - 1, 2 * API_OUTAGE + 3)  # the pause between two calls doubles
 
     # The request of the previous primary arrives late.
     primary, since = trial.primary(), time.monotonic()
-    late = f"http://{ROUTER}/addresses/{ADDRESS}?server={trial.other(primary).name}"
-    trial.testbed["client"].succeed(f"curl -fsS -H 'Authorization: Bearer TOKEN' -X PUT {late}")
+    trial.other(primary).succeed(f"HCLOUD_ENDPOINT=http://{ROUTER}/v1 HOTSPARE_NODE=$(hostname) attach-address")
     trial.expect_primary(primary)
     trial.record_outage(since)
     expect_outage(trial, 0, 7)
@@ -61,7 +62,7 @@ def address_survives_provider_faults(trial: Trial) -> None:
     provider.succeed(f"touch {BROKEN}")
     statuses = trial.history.statuses[primary.name]
     trial.wait(lambda: f"cannot verify {ADDRESS}" in str(statuses[-1].value.reasons), Rule.TRUTHFUL, "a warning", 15)
-    time.sleep(32)
+    time.sleep(ESCALATION + 2)
     provider.succeed(f"rm {BROKEN}")
     trial.expect_primary(primary)
     if failed := [it.value for it in trial.history.requests[first:] if it.value.output != primary.name]:
@@ -70,11 +71,11 @@ def address_survives_provider_faults(trial: Trial) -> None:
     # A node whose token is wrong lets the other one try again.
     standby, since = trial.other(primary), time.monotonic()
     standby.succeed("sed -i s/TOKEN/EXPIRED/ /etc/provider-token")
-    primary.fail("hotspare switchover", timeout=150)
+    primary.fail("hotspare switchover", timeout=ESCALATION + 120)
     trial.expect_primary(primary)
     standby.succeed("sed -i s/EXPIRED/TOKEN/ /etc/provider-token")
     trial.record_outage(since)
-    expect_outage(trial, 30, 40)
+    expect_outage(trial, ESCALATION, ESCALATION + 20)
 
 
 WORKLOAD = Workload(

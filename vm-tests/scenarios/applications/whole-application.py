@@ -4,6 +4,7 @@
 import re
 
 from data_site import SETUP, DataSite, refuse, run
+from fixtures.manual import procedure
 from nspawn import sh
 
 DATABASE = "postgresql@17-main.service"
@@ -85,6 +86,13 @@ with subtest("a filling volume gets one warning, with the command that grows it"
     t.assertEqual(len(warnings.splitlines()), 1, warnings)
     t.assertIn("hotspare volume grow shop --size", warnings)
     alpha.succeed("rm /home/shop/large")
+
+with subtest("one file is restored from a backup"):
+    run(alpha, "hotspare volume backup shop --to /var/lib/backup.img")
+    before = alpha.succeed("cksum /var/lib/backup.img; rm /home/shop/keys")
+    for step in procedure("backup.md", "Restore one file", [alpha], {"uploads/logo.png": "keys", "/srv/data": "/home/shop"}):
+        step()
+    t.assertEqual(alpha.succeed("grep -q key /home/shop/keys; cksum /var/lib/backup.img; sync"), before)
 
 with subtest("the standby has everything after a power cut"):
     count = rows(alpha)

@@ -8,7 +8,7 @@ import random
 from fixtures.nixos_edits import Site
 
 ORDERS = ["together", "first", "last"]
-STORAGE = {"data", "media"}
+STORAGE = {"data", "blank", "media"}
 site = Site(testbed, alpha, beta, witness, client)
 site.start(frozenset())
 
@@ -18,7 +18,7 @@ def deploy(features, order):
         site.deploy(frozenset(features), order)
 
 
-for added in ({"data", "wiki"}, {"media"}) if os.environ.get("ORDER") else ({"data"}, {"wiki"}, {"media"}):
+for added in ({"data", "wiki"}, {"blank"}, {"media"}):
     deploy(site.features | added, os.environ.get("ORDER", "together"))
 deploy(site.features - {"wiki"}, "together")
 deploy(site.features | {"wiki"}, "together")

@@ -35,13 +35,13 @@ with subtest("a standby that cannot start is never OK"):
     t.assertIn("cannot start", alpha.fail("hotspare status"))
     run(alpha, "hotspare dissolve --yes")
 
-with subtest("one run names all obstacles, and the next one copies files and local units"):
+with subtest("a dry run names all changes, and the next run copies files and local units"):
     alpha.copy_text("/etc/systemd/system/shop.service", "[Service]\nExecStart=/usr/local/bin/shop\n")
     alpha.copy_text("/usr/local/bin/shop", "#!/bin/sh\ncat /etc/shop/a /etc/shop/b > /run/seen; exec sleep infinity\n")
     alpha.succeed("chmod +x /usr/local/bin/shop; useradd -r -u 700 shop; mkdir /etc/shop; cd /etc/shop; echo 1 | tee a b old; chown shop: a")
     beta.succeed("echo extra > /etc/nginx/conf.d/extra.conf")
     command = f"{SETUP} --unit shop.service --copy-from alpha"
-    refuse(alpha, command, "useradd --system -N shop", "groupadd --system shop")
+    t.assertIn("beta: user shop and group shop will be created", run(alpha, f"{command} --dry-run"))
     beta.succeed("useradd -r -u 701 shop")
     t.assertIn("beta: /etc/nginx/conf.d/extra.conf will be removed", run(alpha, f"{command} --dry-run"))
     beta.fail("test -e /etc/shop")

@@ -16,11 +16,11 @@ client.start()
 keepalived_pair.start(alpha, beta, witness)
 
 with subtest("what would be lost or could run twice is refused"):
-    t.assertIn("track_script would be lost", alpha.fail(SETUP))
+    t.assertIn('check "exec" "/usr/bin/pidof" "haproxy"', alpha.succeed(f"{SETUP} --dry-run"))
     t.assertIn("add a witness", alpha.fail(f"{SETUP} --unit haproxy.service"))
-    beta.succeed(f"echo 'include *.inc' >> {FILE}; echo 'static_routes {{ }}' > /etc/keepalived/routes.inc")
-    t.assertIn("beta: keepalived's static_routes", alpha.fail(f"{SETUP} --check haproxy"))
-    beta.succeed("rm /etc/keepalived/routes.inc")
+    beta.succeed(f"echo 'include *.inc' >> {FILE}; echo 'static_routes {{ }}' > /etc/keepalived/routes.inc; systemctl restart keepalived")
+    t.assertIn("beta: keepalived's static_routes", alpha.fail(SETUP))
+    beta.succeed("rm /etc/keepalived/routes.inc; systemctl restart keepalived")
 
 with subtest("keepalived runs again after a step has failed"):
     connection = Connection(client)
