@@ -372,6 +372,8 @@ impl<'a> Machine<'a> {
         let is_foreign = packages.is_disjoint(&versions::owners(files)?) && !is_host_service(timer);
         for path in copied.iter().map(Path::new) {
             let top = PathBuf::from_iter(path.iter().take(3));
+            let name = top.file_name().unwrap_or_default().to_string_lossy();
+            let is_foreign = is_foreign && !choice::is_shared(&name);
             let is_written = match packages.is_empty() {
                 true => uses(path),
                 false => is_foreign && versions::owners(top.to_str())? == packages,

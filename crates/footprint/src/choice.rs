@@ -20,6 +20,12 @@ const MAINTAINED: &str = "ca-certificates debian_version default/locale environm
 /// More content than this would leave too little room for the configuration.
 const CONTENT_BYTES_MAX: u64 = 512 << 10;
 
+/// Returns whether many services keep files in the entry `name` of /etc.
+pub fn is_shared(name: &str) -> bool {
+    let mut shared = SHARED.split(' ');
+    shared.any(|it| Some(it) == name.split('.').next())
+}
+
 /// Returns the paths for a service with the units `members`, which uses the files of the `applications`.
 pub fn sync_paths(
     roots: &Roots,
@@ -32,10 +38,7 @@ pub fn sync_paths(
         let service = loaded.get(&format!("{name}.service"));
         let is_foreign = name.ends_with(".d")
             || service.is_loaded() && !members.iter().any(|it| it == service.get("Id"));
-        !SHARED
-            .split(' ')
-            .any(|it| Some(it) == name.split('.').next())
-            && (!is_foreign || roots.get(&format!("/etc/{name}")) > Some(&0))
+        !is_shared(name) && (!is_foreign || roots.get(&format!("/etc/{name}")) > Some(&0))
     };
 
     let mut all = roots.clone();

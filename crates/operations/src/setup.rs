@@ -59,7 +59,7 @@ pub fn run(args: Setup) -> Result<Exit> {
         hotspare_ui::detail::hide();
     }
     let mut all = gather_facts(options)?;
-    options.keep_witnesses(&all);
+    options.follow_existing_group(&all);
     copy::resolve_source(options, &all)?;
     if proposal::offer(options, &all)? {
         for (name, facts) in &mut all {

@@ -246,9 +246,11 @@ fn instance(dump: Block, name: &str, block: Block, found: &mut Keepalived) -> In
         instance
             .addresses
             .push((interface.into(), first_word(line)));
-        found
-            .notes
-            .extend(after(line, "label").map(|it| format!("the label {it} is not carried over")));
+        if after(line, "label").is_some() {
+            let note =
+                "an address's label is not carried over, so `ifconfig` will not list the address";
+            found.notes.push(note.into());
+        }
     }
     for line in block.items("Virtual Routes") {
         match route(line) {

@@ -270,9 +270,8 @@ impl Adoption {
 
             let name = &names[index];
             let translation = set.translate(name, &order, &given);
-            let ips = Vec::from_iter(set.ips().iter().map(IpAddr::to_string)).join(" and ");
             self.summary += &format!(
-                "Group {name} replaces keepalived's {}, and {holder} keeps {ips}:\n",
+                "Group {name} replaces keepalived's {}, and starts on {holder}, which keeps its addresses:\n",
                 strip_controls(set.name())
             );
             lines.extend(translation.lines);

@@ -79,15 +79,20 @@ impl SetupOptions {
         }
     }
 
-    /// Makes the nodes that are no candidates of an existing group its witnesses, even if they have its units.
-    pub fn keep_witnesses(&mut self, all: &FactsByNode) {
+    /// Takes the name and the witnesses of an existing group, even if those nodes have its units.
+    pub fn follow_existing_group(&mut self, all: &FactsByNode) {
         let running = all.values().filter(|it| it.runs);
-        if let Some(config) = running.flat_map(|it| parse(it.text.as_ref()?).ok()).next()
-            && let Some(group) = self.existing_group(&config)
-            && group.candidates.len() > 1
-            && self.args.witnesses.is_empty()
-            && all.len() > 2
-        {
+        let config = running.flat_map(|it| parse(it.text.as_ref()?).ok()).next();
+        let Some((config, group)) = config
+            .as_ref()
+            .and_then(|it| Some((it, self.existing_group(it)?)))
+        else {
+            return;
+        };
+        if group.name != config.groups[0].name {
+            self.args.group.group = Some(group.name.clone());
+        }
+        if group.candidates.len() > 1 && self.args.witnesses.is_empty() && all.len() > 2 {
             let others = all.keys().filter(|it| !group.candidates.contains(it));
             self.args.witnesses.extend(others.cloned());
         }

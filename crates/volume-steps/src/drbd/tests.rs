@@ -32,7 +32,7 @@ impl Host {
                 "sh-dev" => self.path("device"),
                 "sh-ll-dev" => self.path("disk"),
                 "role" => "Secondary/Primary".into(),
-                "dstate" => IN_SYNC.into(),
+                "dstate" => "UpToDate/UpToDate".into(),
                 "get-gi" | "dump-md" => "4:0:0:0".into(),
                 _ => panic!("`drbdadm {verb}` changes the resource"),
             })
