@@ -73,8 +73,8 @@ complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "events" -d 'Show 
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address -d 'Floating address of the service, for example 192.0.2.10/24' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l interface -d 'Interface for addresses outside the nodes\' subnets [default for a /32 or /128: that of the default route]' -r
-complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l attach -d 'Program that makes the provider deliver the addresses to the node that runs it' -r
-complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l attach -d 'Program that makes the provider deliver the addresses to the node that runs it. Without an address, it can update a DNS record' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order. Given the main unit of an application, the command proposes the other units and the directories' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 'Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the one that has data, unless they already are its replicas' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l copy-from -d 'Copy the service\'s files from this node to the other candidates, now and after each change, and align the ids' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r
@@ -88,16 +88,17 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l check -d 'Pr
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l quorum-disk -d 'With two nodes: format this empty shared SCSI disk and use it as the third voter' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l data -d 'Data directory to replicate, for example /var/lib/postgresql. Repeat it to put several on one volume' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l disk -d 'Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes]' -r
-complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l size -d 'Size of a new backing file, for example 20G [default: twice the data, rounded up to whole GiB]' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l size -d 'Size of a new backing file, for example 20G [default: a third of the free space up to 16G, or twice the data]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l format -d 'File system of the volume' -r -f -a "ext4\t''
 xfs\t''
 btrfs\t''"
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l strict -d 'Make writes to the database wait rather than complete on one node alone'
-complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l adopt -d 'Take the addresses from the node that has them, stop keepalived, and convert the DRBD resource below --data'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l adopt -d 'Take over from keepalived with its addresses, checks and scripts, and convert the DRBD resource below --data'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l addresses-first -d 'Add the addresses before the units start, for a service that looks for them only once'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l failback -d 'Switch back to the preferred node when it has recovered'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l manual-failover -d 'With two nodes: use no third voter, and take over from a failed primary only by a command'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address-failover -d 'With two nodes and only addresses: fail over without a third voter. If the network splits, each half can have the addresses'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l allow-split -d 'Let such a pair have units too. If the network splits, they can run on both nodes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l overwrite -d 'Erase disks that are not empty'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-differences -d 'Continue even if the service\'s configuration files differ between the nodes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-links -d 'Continue even if the directory has links to data outside it, which is not replicated'
@@ -105,6 +106,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l align-ids -d
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l dry-run -d 'Show the plan without changing anything'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l by-hand -d 'Print manual instructions instead of using ssh'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l yes -d 'Do not ask for confirmation'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -s v -l verbose -d 'Show every file, configuration line and step'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand push" -l force -d 'Overwrite newer revisions, and ignore missing units, missing interfaces and blocked ports'
 complete -c hotspare -n "__fish_hotspare_using_subcommand push" -l dry-run -d 'Show the plan without changing anything'
@@ -202,7 +204,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and not __fish
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and not __fish_seen_subcommand_from add grow backup restore remove repair replace-disk" -a "replace-disk" -d 'Rebuild a node\'s replica on a new disk'
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l group -d 'Group whose services use the directory' -r -f -a "(hotspare names groups 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l disk -d 'Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes]' -r
-complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l size -d 'Size of a new backing file, for example 20G [default: twice the data, rounded up to whole GiB]' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l size -d 'Size of a new backing file, for example 20G [default: a third of the free space up to 16G, or twice the data]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l format -d 'File system of the volume' -r -f -a "ext4\t''
 xfs\t''
 btrfs\t''"

@@ -6,7 +6,7 @@ complete -c vip-claim -l lifetime -d 'Lifetime of the address in the kernel [def
 complete -c vip-claim -l when -d 'Prepare, then wait for FILE to exist before adding the address' -r -F
 complete -c vip-claim -l interval -d 'Time between two successful runs of the attach program' -r
 complete -c vip-claim -l timeout -d 'Time after which the attach program is killed' -r
-complete -c vip-claim -l attach -d 'Instead of adding the address, run a program that makes the network deliver it to this node. The program is retried until it succeeds, and then repeated. This option must come last' -r
+complete -c vip-claim -l attach -d 'Instead of adding the address, run a program that makes the network deliver it to this node. The program is retried until it succeeds, and then repeated. It needs no address. This option must come last' -r
 complete -c vip-claim -l takeover -d 'Probe or announce the addresses for an address pair (cluster-takeover.service)'
 complete -c vip-claim -l no-probe -d 'Skip duplicate address detection'
 complete -c vip-claim -l once -d 'Add and announce the address, then exit. The kernel removes it when its lifetime expires'

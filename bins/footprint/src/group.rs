@@ -80,6 +80,14 @@ struct Findings {
     notices: Vec<String>,
 }
 
+/// Returns whether only a NixOS deployment can create `path`. The nodes may be deployed a day apart.
+fn is_deployed(path: &Path) -> bool {
+    let mut existing = path.ancestors().filter_map(|it| it.canonicalize().ok());
+    existing
+        .next()
+        .is_some_and(|it| it.starts_with("/nix/store"))
+}
+
 impl GroupMonitor {
     pub fn check(&mut self, group: &Group, me: &str, round: &Round) {
         self.sync.take_if(|it| it.group != *group);
@@ -273,7 +281,10 @@ impl GroupMonitor {
                 );
 
                 let is_lacking = |path: &String| {
-                    group.enforces_footprint && !entries.contains_key(path) && manifest.needs(path)
+                    group.enforces_footprint
+                        && !entries.contains_key(path)
+                        && manifest.needs(path)
+                        && !is_deployed(Path::new(path))
                 };
                 let (lacking, other) = manifest
                     .differences(&entries, &footprint.accepted)

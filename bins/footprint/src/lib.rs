@@ -46,10 +46,12 @@ fn install(name: &str, is_job: bool) -> Result<Exit> {
     result.context(Exit::IoErr, name).map(|()| Exit::Done)
 }
 
-/// Returns when the configuration and the packages last changed.
-fn last_changes() -> [Option<SystemTime>; 2] {
+/// Returns when the configuration, the packages and the NixOS system last changed.
+fn last_changes() -> [Option<SystemTime>; 3] {
     let config = std::fs::metadata(hotspare_config::PATH).and_then(|it| it.modified());
-    [config.ok(), hotspare_footprint::versions::last_change()]
+    let system = std::fs::symlink_metadata("/run/current-system").and_then(|it| it.modified());
+    let packages = hotspare_footprint::versions::last_change();
+    [config.ok(), packages, system.ok()]
 }
 
 fn monitor(every: Duration) -> Result<Exit> {

@@ -204,7 +204,9 @@ fn route(line: &str) -> Option<VirtualRoute> {
         ]
         .contains(word)
     };
-    let words = Vec::from_iter(line.split(' ').filter(plain));
+    // The interface that the kernel has chosen for an installed route follows in brackets.
+    let configured = line.split(" [").next()?;
+    let words = Vec::from_iter(configured.split(' ').filter(plain));
     let (destination, settings) = words.split_first()?;
     let mut route = VirtualRoute {
         destination: destination.to_string(),
@@ -348,7 +350,7 @@ mod tests {
    Unicast Peer :
      192.0.2.2 min_ttl 0 max_ttl 255
    Virtual Routes :
-     prepend 10.0.0.0/8 via inet 192.0.2.4 dev eth1 proto 18 metric 5
+     prepend 10.0.0.0/8 via inet 192.0.2.4 proto 18 metric 5 [dev eth1]
      prepend 10.0.0.0/8 via inet 192.0.2.4 table 7
    Tracked interfaces :
      eth1 weight 0
