@@ -161,7 +161,11 @@ impl Migration {
         let data = &facts[source];
         self.running.clone_from(&data.running);
         if self.size == 0 {
-            let free = facts.values().map(|it| it.free).min().unwrap_or(0);
+            let free = facts
+                .values()
+                .map(|it| it.free.unwrap_or(0))
+                .min()
+                .unwrap_or(0);
             self.size = default_size(data, free, options);
         }
 

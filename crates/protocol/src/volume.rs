@@ -252,8 +252,8 @@ pub struct DataFacts {
     #[serde(default)]
     pub entries: u64,
     /// The space that is left for a backing file.
-    #[serde(default)]
-    pub free: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free: Option<u64>,
     /// The owners of the data, and the accounts that the units run as.
     pub accounts: BTreeSet<Account>,
     /// A digest of each unit file and configuration file, by path.

@@ -27,7 +27,7 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts> {
     let paths: Vec<&str> = local.directories()?.iter().map(|dir| dir.path).collect();
     let mut facts = DataFacts {
         directories: paths.len(),
-        free: disk::free_space(local.backing()?),
+        free: Some(disk::free_space(local.backing()?)),
         ..service::inspect(&local.group, &paths)
     };
     if source {
