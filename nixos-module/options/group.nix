@@ -63,11 +63,14 @@ let
     ping = optional types.str "Address to send an ICMP echo request to.";
   };
   nodeCheck.options = uplink.options // {
-    effect = defaultsTo "ineligible" (types.enum [
-      "ineligible"
-      "last-resort"
-      "warning"
-    ]) "With `last-resort`, a node that fails the check still takes the group if no other node does. With `warning`, a failure is only reported.";
+    effect =
+      defaultsTo "ineligible"
+        (types.enum [
+          "ineligible"
+          "last-resort"
+          "warning"
+        ])
+        "With `last-resort`, a node that fails the check still takes the group if no other node does. With `warning`, a failure is only reported.";
   };
 in
 { config, ... }:

@@ -19,6 +19,7 @@ def minimal_options() -> dict[str, Any]:
         "groups": {
             "default": {
                 "addresses": [{"address": "192.0.2.77/24", "interface": "eth1", "attach": {"command": ["/bin/attach"]}}],
+                "attach": {"command": ["/bin/attach"]},
                 "volumes": {"data": {"backing": "/dev/vdb", "asynchronous": {"nodes": ["beta"]}}},
                 **{kind: [{"tcp": "192.0.2.254:80"}] for kind in ("probes", "uplinks", "checks")},
             },

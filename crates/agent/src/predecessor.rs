@@ -79,7 +79,7 @@ pub fn check_addresses(addresses: &[AdoptedAddress], wait: Duration) -> Result {
             No,
             "another machine also answers for {}",
             net.ip(),
-            help = "Stop keepalived on that machine. The cluster is complete otherwise."
+            help = "Stop keepalived on that machine."
         );
     }
     Ok(())

@@ -158,6 +158,8 @@ fn create(
     let findings: Vec<_> = groups
         .map(|group| Findings::gather(&draft, group, &all, migration.as_ref(), preparation))
         .collect();
+    let mut warnings = Vec::from_iter(findings.iter().map(Findings::summary));
+    warnings.dedup();
     let summary = render_plan(options, &plan, &all, existing.is_some())
         + &pair::summary(&args.pair, disk.as_ref())
         + &ports.plan()
@@ -166,7 +168,7 @@ fn create(
         + migration
             .as_ref()
             .map_or("", |migration| &migration.summary)
-        + &findings.iter().map(Findings::summary).collect::<String>();
+        + &warnings.concat();
     if !confirmation.approve(&summary)? {
         return Ok(Exit::Done);
     }

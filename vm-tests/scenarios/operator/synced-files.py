@@ -4,7 +4,7 @@
 # lab-healthy: yes
 import json
 
-from data_site import refuse, run
+from data_site import run
 from packages import logins
 
 SETUP = "hotspare setup alpha beta witness --witness witness --address 192.0.2.100/24 --outage-budget 8s --unit nginx.service"

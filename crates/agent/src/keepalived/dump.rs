@@ -190,8 +190,8 @@ fn add_hooks(
 }
 
 fn carrier_check(interface: &str) -> Vec<String> {
-    let file = format!("/sys/class/net/{interface}/carrier");
-    ["/usr/bin/grep", "-qsx", "1", &file]
+    let script = r#"ip link show dev "$0" | grep -q LOWER_UP"#;
+    ["/bin/sh", "-c", script, interface]
         .map(String::from)
         .into()
 }

@@ -193,6 +193,12 @@ impl Deployment {
                 .as_ref()
                 .map(|it| it.volume.group.name.as_str()),
         );
+        let adopted = parse(&self.text).ok().filter(|_| self.adoption.is_some());
+        for group in adopted.iter().flat_map(|config| &config.groups[1..]) {
+            if !group.addresses.is_empty() {
+                plan.check_service(&group.candidates, Some(&group.name));
+            }
+        }
         if let Some(migration @ Migration { volume, .. }) = &self.migration {
             volume
                 .others(source)
