@@ -3,9 +3,10 @@
 mod dump;
 mod keywords;
 
+use hotspare_checks::programs::{has_command, script_text};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, process, systemctl, wait};
-use hotspare_protocol::adoption::{Keepalived, KeepalivedUnit, SCRIPT_UNITS};
+use hotspare_protocol::adoption::{Keepalived, KeepalivedUnit, SCRIPT_UNITS, adoption_mark};
 use hotspare_units::text::word;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -82,7 +83,16 @@ pub fn inspect() -> Result<Option<Keepalived>> {
         found.unit.balancer.push(WITHOUT_VRRP[0].into());
     }
     for tracker in found.instances.iter_mut().flat_map(|it| &mut it.trackers) {
-        tracker.text = hotspare_checks::programs::script_text(&tracker.command);
+        tracker.text = script_text(&tracker.command);
+    }
+    let instances = found.instances.iter();
+    for script in instances.flat_map(|it| it.on_master.iter().chain(&it.on_backup)) {
+        if has_command(&script_text(script), &["start", "restart"], name) {
+            found.obstacles.push(format!(
+                "the notify script {} would start keepalived again; remove that line",
+                script[0]
+            ));
+        }
     }
     Ok(Some(found))
 }
@@ -169,7 +179,12 @@ pub fn retire(unit: &KeepalivedUnit) -> Result {
 }
 
 /// Installs the units that run the notify scripts.
-pub fn install_scripts(units: &BTreeMap<String, String>) -> Result {
+pub fn install_scripts(units: &BTreeMap<String, String>, held: &[String]) -> Result {
+    remove_scripts();
+    for group in held {
+        ensure!(!group.contains('/'), Usage, "invalid group name {group:?}");
+        files::write(adoption_mark(group), "", 0o644)?;
+    }
     for (name, text) in units {
         ensure!(
             name.starts_with(SCRIPT_UNITS) && !name.contains('/'),
@@ -181,12 +196,18 @@ pub fn install_scripts(units: &BTreeMap<String, String>) -> Result {
     systemctl::daemon_reload()
 }
 
-pub fn reinstate(unit: &KeepalivedUnit) -> Result {
-    let scripts =
-        files::names(UNITS).filter(|it| it.starts_with(SCRIPT_UNITS) && it.ends_with(".service"));
-    for name in scripts {
-        let _ = files::remove(Path::new(UNITS).join(name));
+/// Removes the units of the notify scripts with their drop-ins and marks.
+pub fn remove_scripts() {
+    for directory in [UNITS, "/run"] {
+        for name in files::names(directory).filter(|it| it.starts_with(SCRIPT_UNITS)) {
+            let path = Path::new(directory).join(name);
+            let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
+        }
     }
+}
+
+pub fn reinstate(unit: &KeepalivedUnit) -> Result {
+    remove_scripts();
     let was_changed = std::fs::remove_file(drop_in(unit)).is_ok();
     systemctl::run("enable", &unit.name)?;
     systemctl::run(if was_changed { "restart" } else { "start" }, &unit.name)

@@ -11,6 +11,7 @@ use hotspare_node::{active, node};
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl::run_if_present;
 use hotspare_os::{files, paths, process, systemctl};
+use hotspare_protocol::adoption::SCRIPT_UNITS;
 use hotspare_volume_steps::service;
 use std::path::Path;
 
@@ -34,11 +35,13 @@ pub fn leave(keep: &[String]) -> Result {
 
     retire::release_mount_points(&[&kept[..], &retired].concat())?;
     retire::release_units(&kept)?;
+    crate::keepalived::remove_scripts();
     forget(config.as_ref())?;
     // They include private keys.
     let _ = std::fs::remove_dir_all(hotspare_footprint::copy::sandbox::backups());
 
-    for unit in kept.iter().flat_map(|group| &group.units) {
+    let units = kept.iter().flat_map(|group| &group.units);
+    for unit in units.filter(|it| !it.starts_with(SCRIPT_UNITS)) {
         let _ = run_if_present("enable", &[unit]);
         run_if_present("start", &[unit])?;
     }

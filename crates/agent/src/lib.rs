@@ -245,7 +245,7 @@ fn handle_host(action: HostAction) -> Result {
             hotspare_ipc::unfinished::store(&subject, text.as_deref())
         }
         HostAction::RetireKeepalived { unit } => keepalived::retire(&unit.unwrap_or_default()),
-        HostAction::InstallScripts { units } => keepalived::install_scripts(&units),
+        HostAction::InstallScripts { units, held } => keepalived::install_scripts(&units, &held),
         HostAction::CheckAddresses { addresses, seconds } => {
             predecessor::check_addresses(&addresses, std::time::Duration::from_secs(seconds))
         }

@@ -15,6 +15,9 @@ const MANAGERS: [&str; 4] = [
     "linstor-satellite.service",
 ];
 
+/// The protocol number of the routes that keepalived adds.
+const KEEPALIVED_ROUTES: &str = "18";
+
 pub fn inspect() -> Result<Predecessor> {
     let is_used = |unit: &str| is_active(unit) || systemctl::is_enabled(unit);
     let mut vrrp = keepalived::inspect()?;
@@ -67,6 +70,13 @@ pub fn check_addresses(addresses: &[AdoptedAddress], wait: Duration) -> Result {
                 ],
             )?;
         }
+    }
+    // keepalived was killed before it could remove its routes. The group has its own by now.
+    for family in ["-4", "-6"] {
+        let _ = process::run(
+            "ip",
+            &[family, "route", "flush", "proto", KEEPALIVED_ROUTES],
+        );
     }
     if !held.is_empty() {
         std::thread::sleep(wait);

@@ -18,7 +18,7 @@ mod strays;
 mod suspension;
 #[cfg(test)]
 mod tests;
-mod units;
+pub mod units;
 pub mod volumes;
 
 use hotspare_config::{Config, Group, Node};

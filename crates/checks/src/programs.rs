@@ -93,27 +93,30 @@ pub fn script_text(words: &[String]) -> String {
     Vec::from_iter(scripts.chain([words.join(" ")])).join("\n")
 }
 
+/// Checks whether a line of the script `text` has one of the `verbs` and names `unit`.
+pub fn has_command(text: &str, verbs: &[&str], unit: &str) -> bool {
+    let name = unit.trim_end_matches(".service");
+    let names = [unit, name, &format!("{name}.pid")];
+    let mut lines = text.lines().filter(|line| !line.trim().starts_with('#'));
+    lines.any(|line| {
+        let words = || line.split([' ', '\t', '/', ';', '(', ')']);
+        words().any(|it| verbs.contains(&it)) && words().any(|it| names.contains(&it))
+    })
+}
+
 /// Says why a check with this `text` cannot work in a group with these `units`.
 pub fn script_problem(units: &[String], text: &str) -> Option<&'static str> {
-    let has_command = |verbs: &[&str], unit: &str| {
-        text.lines()
-            .filter(|line| !line.trim().starts_with('#'))
-            .any(|line| {
-                let has = |wanted: &str| {
-                    line.split([' ', '\t', '/', ';', ')'])
-                        .any(|word| word == wanted)
-                };
-                verbs.iter().copied().any(has)
-                    && (has(unit) || has(unit.trim_end_matches(".service")))
-            })
-    };
-    if has_command(&["stop", "killall", "pkill"], "keepalived.service") {
+    const KEEPALIVED: &str = "keepalived.service";
+    const TESTS: [&str; 5] = ["is-active", "killall", "pidof", "pgrep", "pkill"];
+    if has_command(text, &["stop", "kill", "killall", "pkill"], KEEPALIVED) {
         return Some(
             "reports a failure by stopping keepalived; make it exit with status 1 instead",
         );
     }
-    let tests =
-        |unit: &String| has_command(&["is-active", "killall", "pidof", "pgrep", "pkill"], unit);
+    if has_command(text, &TESTS, KEEPALIVED) {
+        return Some("tests keepalived, which will not run; remove that test");
+    }
+    let tests = |unit: &String| has_command(text, &TESTS, unit);
     units
         .iter()
         .any(tests)

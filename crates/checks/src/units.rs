@@ -110,11 +110,7 @@ fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Report)
             ),
         );
     }
-    if command_texts(properties, &["ExecStart"])
-        .iter()
-        .flat_map(|text| text.split("-- "))
-        .any(|it| it.starts_with("/bin/true") || it.starts_with("/usr/bin/true"))
-    {
+    if does_nothing(properties) {
         report.bad(
             "unit",
             format!(
@@ -244,6 +240,14 @@ fn check_listeners(group: &Group, address: IpAddr, report: &mut Report) {
             );
         }
     }
+}
+
+/// Checks whether a service only stands for other units.
+pub fn does_nothing(properties: &Unit) -> bool {
+    command_texts(properties, &["ExecStart"])
+        .iter()
+        .flat_map(|text| text.split("-- "))
+        .any(|it| it.starts_with("/bin/true") || it.starts_with("/usr/bin/true"))
 }
 
 #[cfg(test)]

@@ -215,7 +215,7 @@ fn deferred_changes(before: &Config, after: &Config, primary_for: &[&str]) -> Ve
         .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))
         .map(|name| {
             if after.converges {
-                return format!("{name}: the running group follows the change by itself");
+                return format!("{name}: the change takes effect without a switchover");
             }
             format!(
                 "{name}: the change takes effect at the next switchover (hotspare \

@@ -8,6 +8,7 @@ use hotspare_address::servers::{self, Endpoint, Server};
 use hotspare_bus::Unit;
 use hotspare_checks::dependencies;
 use hotspare_checks::properties::LoadedUnits;
+use hotspare_checks::units::does_nothing;
 use hotspare_config::is_own_unit;
 use hotspare_node::{node, slice};
 use hotspare_os::known_services::{HOST_PORTS, is_host_service};
@@ -17,7 +18,7 @@ use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::declared_files;
 use nix::unistd::User;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -62,6 +63,8 @@ struct Machine<'a> {
 /// Completes the application that has the units `given`. With `copies`, its files will follow the primary.
 pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Application> {
     let loaded = LoadedUnits::query(given);
+    let mut units = Vec::from_iter(given.iter().flat_map(|it| working_units(&loaded, it)));
+    let given = &Vec::from_iter(units.iter().map(|it| it.name.clone()));
     let with_members = |units: &[String]| {
         let mut all = Vec::from_iter(units.iter().map(|it| loaded.get(it).get("Id").to_owned()));
         all.extend(membership::expected(&loaded, units));
@@ -78,9 +81,16 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
     }
     let own = with_members(&own);
 
-    let machine = Machine::read(&own, &taken, scope)?;
-    let mut units = Vec::from_iter(given.iter().map(|it| Part::new(it, None)));
-    let mut parts = Vec::from_iter(machine.services.iter().filter(|it| own.contains(&it.name)));
+    let started = dependencies::outside(&loaded, own.clone(), &taken).into_iter();
+    let mut known = own.clone();
+    known.extend(started.filter(|it| it.is_private).map(|it| it.unit));
+    let machine = Machine::read(&known, &taken, scope)?;
+    let mut parts = Vec::from_iter(
+        machine
+            .services
+            .iter()
+            .filter(|it| known.contains(&it.name)),
+    );
     while let Some((service, part)) = machine.next_part(&parts) {
         parts.push(service);
         units.push(part);
@@ -115,6 +125,41 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
         units,
         data: data.into_values().collect(),
     })
+}
+
+/// Returns `unit`, or the running services for which it merely stands, as Debian's postgresql.service does.
+fn working_units(loaded: &LoadedUnits, unit: &str) -> Vec<Part> {
+    let properties = loaded.get(unit);
+    let mut members = properties.list(&["ConsistsOf"]);
+    members.retain(|it| loaded.get(it).get("SubState") == "running");
+    if members.is_empty() || !does_nothing(&properties) {
+        return vec![Part::new(unit, None)];
+    }
+    let reason = format!("it does the work of {unit}");
+    Vec::from_iter(members.iter().map(|it| Part::new(it, Some(reason.clone()))))
+}
+
+/// Recognises an SQLite database, which a service may not have opened since it started.
+fn is_sqlite(path: &Path) -> bool {
+    let mut header = [0; 16];
+    let read = std::fs::File::open(path).and_then(|mut it| it.read_exact(&mut header));
+    read.is_ok() && header == *b"SQLite format 3\0"
+}
+
+/// Returns the directories in a login user's `home` that `part` uses. The rest of it must stay on every node.
+fn used_in_home(part: &Service, home: &Path) -> BTreeSet<PathBuf> {
+    let open = slice::unit_descriptors(&part.name).into_iter();
+    let mut paths = Vec::from_iter(open.map(|it| it.target));
+    paths.push(part.unit.get("WorkingDirectory").into());
+    paths.extend(part.hints.references.iter().cloned());
+    let entries = paths
+        .iter()
+        .filter_map(|it| it.strip_prefix(home).ok()?.iter().next());
+    let visible = entries.filter(|it| !it.to_string_lossy().starts_with('.'));
+    let directories = visible.map(|it| home.join(it));
+    directories
+        .filter(|it| places::data_directory(it, &[]).is_some())
+        .collect()
 }
 
 impl<'a> Machine<'a> {
@@ -161,7 +206,11 @@ impl<'a> Machine<'a> {
 
     /// Says how `user` depends on `other`, if it does.
     fn dependency(&self, user: &Service, other: &Service) -> Option<&'static str> {
-        let names = |keys: &[&str]| user.unit.list(keys).contains(&other.name);
+        let aliases = [other.unit.list(&["PartOf"]), vec![other.name.clone()]].concat();
+        let names = |keys: &[&str]| {
+            let mut named = user.unit.list(keys).into_iter();
+            named.any(|it| it == other.name || is_database(&other.unit) && aliases.contains(&it))
+        };
         let is_local = other.unit.get("FragmentPath").starts_with("/etc/");
         let mut clients = self.servers_of(other).flat_map(|it| &it.clients);
         if user.name == other.name {
@@ -272,9 +321,16 @@ impl<'a> Machine<'a> {
             let used = BTreeSet::from_iter(used).into_iter();
             let used = used.filter_map(|it| self.search(&it, is_written));
             let mut add = |directory: PathBuf, reason: String| {
-                let mut part = Part::new(&directory.to_string_lossy(), Some(reason));
-                part.user = Some(name.clone());
-                found.entry(directory).or_insert(part);
+                let is_login = directory.metadata().is_ok_and(|it| it.uid() >= 1000);
+                let directories = match is_login && directory.parent() == Some(Path::new("/home")) {
+                    true => used_in_home(part, &directory),
+                    false => [directory].into(),
+                };
+                for directory in directories {
+                    let mut part = Part::new(&directory.to_string_lossy(), Some(reason.clone()));
+                    part.user = Some(name.clone());
+                    found.entry(directory).or_insert(part);
+                }
             };
             for directory in stored {
                 add(directory, format!("{name} has data there"));
@@ -283,7 +339,7 @@ impl<'a> Machine<'a> {
                 add(directory, format!("{name} writes there"));
             }
             if let Some(home) = self.home(part) {
-                add(home, format!("it is the home directory of {name}"));
+                add(home, format!("it belongs to the home of {name}"));
             }
         }
         let all = Vec::from_iter(found.keys().cloned());
@@ -292,8 +348,7 @@ impl<'a> Machine<'a> {
             let is_nested = all.iter().any(|it| it != path && path.starts_with(it));
             let is_foreign =
                 is_host_service(&owner) && !parts.iter().any(|it| it.name.starts_with(&*owner));
-            let is_home = path.parent() == Some(Path::new("/home"))
-                && path.metadata().is_ok_and(|it| it.uid() < 1000);
+            let is_home = path.starts_with("/home") && path != Path::new("/home");
             !is_nested && !is_foreign && path.is_dir() && (is_home || places::can_replicate(path))
         });
         found
@@ -322,7 +377,7 @@ impl<'a> Machine<'a> {
                 && is_lasting
                 && !path.to_string_lossy().contains("hotspare")
             {
-                if is_written(&file) && directory.is_dir() {
+                if (is_written(&file) || file.is_file() && is_sqlite(&path)) && directory.is_dir() {
                     return Some(directory);
                 } else if file.is_dir() {
                     pending.extend(hotspare_os::files::list(&path).take(FILES_MAX));

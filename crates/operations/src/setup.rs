@@ -128,6 +128,9 @@ fn create(
             identity::format_key(&Key::generate()).1
         })
     });
+    if existing.is_some() {
+        options.check_members(&parse(&draft)?)?;
+    }
     let draft = options.with_volume(draft)?;
     if parse(&draft).is_ok() {
         copy::plan(options, &all, &draft)?;
@@ -139,7 +142,6 @@ fn create(
     let config = check(&draft, &all, preparation)?;
     options.check_budget(&config)?;
     if existing.is_some() {
-        options.check_members(&config)?;
         pair::check_existing(&args.pair, &config)?;
     }
 

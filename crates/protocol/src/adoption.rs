@@ -6,6 +6,13 @@ use std::net::IpAddr;
 /// How the names of the units begin that run keepalived's notify scripts.
 pub const SCRIPT_UNITS: &str = "notify-script-";
 
+/// Returns the file that exists while a node is still primary of `group` since the adoption. keepalived has already
+/// run its scripts for that role, so they are skipped.
+#[must_use]
+pub fn adoption_mark(group: &str) -> String {
+    format!("/run/{SCRIPT_UNITS}{group}.adopted")
+}
+
 /// The cluster software that a node has before hotspare.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Predecessor {

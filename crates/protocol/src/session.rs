@@ -46,7 +46,11 @@ pub enum HostAction {
         unit: Option<KeepalivedUnit>,
     },
     /// Installs the units that run keepalived's notify scripts, by name.
-    InstallScripts { units: BTreeMap<String, String> },
+    InstallScripts {
+        units: BTreeMap<String, String>,
+        /// The groups whose addresses this node has.
+        held: Vec<String>,
+    },
     /// Fails if another machine answers for an adopted address after this many seconds.
     CheckAddresses {
         addresses: Vec<AdoptedAddress>,

@@ -23,6 +23,12 @@ fn serves(group: &str) -> bool {
         && LeaseWatch::open(group).is_ok_and(|mut it| it.check(clock::now()) == LeaseState::Valid)
 }
 
+/// Checks whether `path` has the form `/ANYTHING/GROUP`.
+fn ends_with_group(path: &str) -> bool {
+    let (start, name) = path.rsplit_once('/').unwrap_or_default();
+    !start.is_empty() && hotspare_node::node::config().is_some_and(|it| it.group(name).is_some())
+}
+
 /// Prints the metrics. With `http`, standard input and output are a connection from hotspare-metrics.socket.
 pub fn metrics(http: bool) -> Result<Exit> {
     if http {
@@ -34,8 +40,8 @@ pub fn metrics(http: bool) -> Result<Exit> {
         );
         let target = head.first().and_then(|line| line.split([' ', '?']).nth(1));
         // A mistyped path must not get the 200 of the metrics on every node.
-        if let Some(rest) = target.and_then(|it| it.strip_prefix("/primary")) {
-            match rest.strip_prefix('/').is_some_and(serves) {
+        if let Some(path) = target.filter(|it| it.starts_with("/primary") || ends_with_group(it)) {
+            match path.strip_prefix("/primary/").is_some_and(serves) {
                 true => respond("200 OK", PLAIN_TEXT, "primary\n"),
                 false => respond("503 Service Unavailable", PLAIN_TEXT, "not primary\n"),
             }

@@ -379,24 +379,23 @@ impl Database {
             if from == to {
                 continue;
             }
-            if [from, to]
-                .iter()
-                .any(|id| !SYSTEM_IDS.contains(id) || has(&current, *id) > 1)
-                || has(wanted, to) > 1
-            {
-                return Err(refuse(
-                    "one of the two ids is shared by several accounts or is not between 1 and 999",
-                ));
+            let holder = current.iter().find(|(_, id)| **id == to);
+            let holder = holder.map(|(holder, _)| holder.clone());
+            if !SYSTEM_IDS.contains(&from) || !SYSTEM_IDS.contains(&to) {
+                let taken = holder.map_or(String::new(), |it| format!("{it} has that id, and "));
+                return Err(refuse(&format!(
+                    "{taken}only ids from 1 to 999 are changed automatically. Choose an id that is free on \
+                     all nodes, run `{noun}mod --{label} ID {name}` where the account exists, and `chown` its files"
+                )));
+            }
+            if has(&current, from) > 1 || has(&current, to) > 1 || has(wanted, to) > 1 {
+                return Err(refuse("one of the two ids is shared by several accounts"));
             }
             if has(&local, to) == 0 && is_known(to) {
                 return Err(refuse("an account that is not local has that id"));
             }
 
-            if let Some(holder) = current
-                .iter()
-                .find(|(_, id)| **id == to)
-                .map(|(holder, _)| holder.clone())
-            {
+            if let Some(holder) = holder {
                 let spare = SPARE_IDS
                     .into_iter()
                     .find(|id| has(&current, *id) + has(wanted, *id) == 0 && !is_known(*id));

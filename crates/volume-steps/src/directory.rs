@@ -56,14 +56,15 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts> {
 }
 
 /// Names the likely data directory of `unit`, which differs between distributions. A database server works in it.
-fn suggest_directory(unit: &str) -> Option<String> {
+fn suggest_directory(unit: &str, group: &hotspare_config::Group) -> Option<String> {
     let loaded = hotspare_checks::properties::LoadedUnits::default();
     let pid: u32 = loaded.get(unit).value("MainPID");
     let named = format!("/var/lib/{}", unit.split(['.', '@']).next()?);
     let found = [format!("/proc/{pid}/cwd"), named]
         .into_iter()
         .filter_map(|path| fs::canonicalize(path).ok())
-        .find(|path| path.parent().is_some())?;
+        .find(|path| path.parent().is_some())
+        .filter(|path| !group.mounts().any(|it| path.starts_with(&it.mount_point)))?;
     Some(format!(
         "{unit} uses {0}. To replicate its data, use --data {0}\n",
         found.display()
@@ -84,7 +85,7 @@ fn inspect_directory(
                 .group
                 .units
                 .iter()
-                .filter_map(|unit| suggest_directory(unit))
+                .filter_map(|unit| suggest_directory(unit, &local.group))
                 .collect();
             return reject(format!(
                 "{error}\n{advice}For an empty volume, create the directory first."

@@ -50,6 +50,19 @@ with subtest("the proposal has every part in order, and a dry run changes nothin
     t.assertIn(f"--unit {DATABASE} --unit shop.service --unit report.timer --data /home/shop --data /var/lib/postgresql", command)
     beta.fail("id shop")
 
+with subtest("the proposal finds an idle SQLite file, an application in a login user's home, and the unit that does the work"):
+    alpha.succeed("mkdir -p /opt/kuma/data; printf 'SQLite format 3\\0' > /opt/kuma/data/k.db; touch -d yesterday /opt/kuma/data/k.db")
+    alpha.succeed("useradd -m deploy; install -d -o deploy /home/deploy/app")
+    for name, settings, directory in [("kuma", "", "/opt/kuma"), ("blog", "User=deploy", "/home/deploy/app")]:
+        alpha.copy_text(f"/etc/systemd/system/{name}.service", f"[Service]\n{settings}\nWorkingDirectory={directory}\nExecStart=sleep infinity\n")
+        alpha.succeed(f"systemctl start {name}")
+        command = proposal(run(alpha, f"{NODES} --group {name} --unit {name} --dry-run"))
+        t.assertRegex(command, f"--unit {name}.service.* --data {directory}( |$)")
+        alpha.succeed(f"systemctl stop {name}")
+    command = proposal(alpha.fail(f"{NODES} --group db --unit postgresql.service --dry-run"))
+    t.assertIn(f"--unit {DATABASE} ", command)
+    t.assertNotIn("postgresql.service", command)
+
 with subtest("a script gets what it asks for, with the missing account, and restarts the service once"):
     starts = "journalctl -q -u shop -g Started | wc -l"
     output = run(alpha, f"{NODES} --group shop --unit shop.service --data /home/shop --size 40M")

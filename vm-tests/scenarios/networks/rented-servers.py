@@ -35,7 +35,7 @@ def record():
 
 
 def code(node, path="/primary/default"):
-    return client.succeed(f"curl -s -m 5 -o /dev/null -w '%{{http_code}}' {node.name}:7390{path}")
+    return client.succeed(f"curl --path-as-is -s -m 5 -o /dev/null -w '%{{http_code}}' {node.name}:7390{path}")
 
 
 for heading in ("Prepare the nodes", "Update a DNS record", "Use a load balancer"):
@@ -45,7 +45,7 @@ for heading in ("Prepare the nodes", "Update a DNS record", "Use a load balancer
 with subtest("the record and the health check name the primary"):
     alpha.wait_until_succeeds("hotspare status", timeout=60)
     t.assertEqual((record(), code(alpha), code(beta)), ("192.0.2.1", "200", "503"))
-    t.assertEqual([code(alpha, path) for path in ("/primary/other", "/primary", "/primary/../default", "/metrics")], ["503"] * 3 + ["200"])
+    t.assertEqual([code(alpha, path) for path in ("/primary/other", "/primary", "/primay/default", "/metrics")], ["503"] * 3 + ["200"])
     client.wait_until_succeeds("curl -sf localhost:8080/who | grep -x alpha")
 
 with subtest("a slow provider gets few calls, and the group moves once"):

@@ -23,7 +23,7 @@ vrrp_instance web {
         192.0.2.100/24
     }
     virtual_routes {
-        198.51.100.0/24 via 192.0.2.3
+        203.0.113.0/24 via 192.0.2.3
     }
     track_script {
         slow
@@ -80,6 +80,7 @@ with subtest("the keepalived of a witness is disabled too"):
     t.assertIn("witness: keepalived.service will be disabled", alpha.succeed("hotspare setup alpha beta witness --witness witness --adopt --dry-run"))
 
 with subtest("a silent backup on another machine is found afterwards"):
+    invocation = alpha.succeed("systemctl is-active shop; systemctl show -P InvocationID shop")
     output = alpha.fail(SETUP, timeout=200)
     log.info(output)
     t.assertIn("warning: startup_script is not carried over", output)
@@ -87,6 +88,7 @@ with subtest("a silent backup on another machine is found afterwards"):
     witness.succeed("systemctl disable --now keepalived")
     alpha.succeed(SETUP, timeout=200)
     alpha.wait_until_succeeds("hotspare status", timeout=60)
+    t.assertEqual(alpha.succeed("systemctl is-active shop; systemctl show -P InvocationID shop"), invocation)
     t.assertEqual([has(node, host) for host in (100, 101) for node in (alpha, beta)], [True, False, False, True])
 
 with subtest("a failed check moves one address with its route and its service, and it returns"):
@@ -94,8 +96,8 @@ with subtest("a failed check moves one address with its route and its service, a
     await_holder(100, beta)
     beta.wait_for_unit("shop.service")
     alpha.wait_until_fails("systemctl is-active shop")
-    beta.succeed("ip route | grep 198.51.100.0/24")
-    alpha.fail("ip route | grep 198.51.100.0/24")
+    beta.succeed("ip route | grep 203.0.113.0/24")
+    alpha.fail("ip route | grep 203.0.113.0/24")
     alpha.succeed("rm /run/broken")
     await_holder(100, alpha)
 
@@ -112,3 +114,10 @@ with subtest("a power cut starts the service on the standby"):
     alpha.crash()
     await_holder(100, beta)
     beta.wait_for_unit("shop.service")
+
+with subtest("dissolving the cluster removes the units of the scripts"):
+    alpha.start()
+    alpha.wait_until_succeeds("hotspare status", timeout=90)
+    alpha.succeed("hotspare dissolve --yes")
+    for node in (alpha, beta):
+        t.assertEqual(node.succeed("find /etc/systemd /run -name 'notify-script-*'"), "")

@@ -57,7 +57,6 @@ fn after<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 /// Parses a command such as `'/bin/a' 'b c'`, which runs with `ids` such as `0:0`.
 fn command(text: &str, ids: &str) -> Vec<String> {
     let text = text.split_once("params = ").map_or(text, |(_, rest)| rest);
-    let text = text.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
     let mut words = Vec::new();
     if let Some((uid, gid)) = ids.split_once(':').filter(|(uid, _)| *uid != "0") {
         words.extend([
@@ -69,7 +68,10 @@ fn command(text: &str, ids: &str) -> Vec<String> {
             "--clear-groups",
         ]);
     }
-    words.extend(text.unwrap_or_default().split("' '"));
+    match text.strip_prefix('\'').and_then(|it| it.strip_suffix('\'')) {
+        Some(quoted) => words.extend(quoted.split("' '")),
+        None => words.extend(["/bin/sh", "-c", text]), // a redirection such as `</dev/tcp/127.0.0.1/22`
+    }
     words.into_iter().map(String::from).collect()
 }
 
@@ -106,6 +108,10 @@ fn add_hooks(
         if notify_script(owner, state).is_some_and(|it| !instance.on_backup.contains(&it)) {
             notes.push(format!("{keyword} is not carried over; a node that gives up the address runs the backup script"));
         }
+    }
+
+    if notify_script(owner, "Generic").is_some() {
+        notes.push("the notify script will get BACKUP where it got FAULT or STOP".into());
     }
 
     let shell = |script: &str, words: &[&str]| {
@@ -177,6 +183,8 @@ fn add_hooks(
                     r#"value=$(cat "$0" 2>/dev/null); test "${value:-0}" $1 0"#,
                     &[file.value("File = "), test],
                 );
+                // The value is a factor of the weight, so it can outweigh any priority.
+                tracker.weight = -255 * tracker.weight.signum().abs();
                 notes.push(format!(
                     "the value in the tracked file {name} becomes a check that passes or fails"
                 ));

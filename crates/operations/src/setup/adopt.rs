@@ -40,6 +40,8 @@ pub struct Adoption {
     pub other_groups: String,
     /// The unit files for keepalived's notify scripts, by name.
     pub scripts: BTreeMap<String, String>,
+    /// The node that has the addresses of each group with such scripts.
+    script_holders: BTreeMap<String, String>,
     /// The source's adopted addresses, each after its interface.
     addresses: Vec<(String, String)>,
     keepalived: BTreeMap<String, KeepalivedUnit>,
@@ -60,11 +62,16 @@ fn holder(holders: &Holders, ips: &BTreeSet<IpAddr>, candidates: &[String]) -> R
     match nodes[..] {
         [(node, held)] if candidates.contains(node) && count(held) >= ips.len() => Ok(node.clone()),
         [] => refuse!(
-            "no node has {names}, so there is nothing to adopt; check the address, or omit --adopt"
+            "no node has {names}, so there is nothing to adopt; check the address and whether keepalived is in its FAULT state, or omit --adopt"
         ),
-        _ => refuse!(
-            "one candidate must be the only node with {names}; move the addresses there first"
-        ),
+        _ => {
+            let has = |(node, held): &(&String, &Vec<_>)| format!("{node} has {}", count(held));
+            refuse!(
+                "one candidate must be the only node with {names}, but {} of them; give keepalived the same addresses \
+                 and virtual_router_id on all nodes, and reload it",
+                Vec::from_iter(nodes.iter().map(has)).join(" and ")
+            )
+        }
     }
 }
 
@@ -204,7 +211,8 @@ impl Adoption {
         first_ips.extend(options.args.addresses.iter().map(IpNetwork::ip));
         if let Some(set) = sets.iter().find(|set| set.ips().is_empty()) {
             refuse!(
-                "keepalived's instance {} has no address, which a group needs to take over; put it in a vrrp_sync_group with one that has, and reload keepalived",
+                "keepalived's instance {} has no address to take over. If its script moves a provider's address, stop keepalived and follow \
+                 guides/provider-address.md, which needs a witness. Otherwise put it in a vrrp_sync_group with an instance that has one",
                 set.name()
             );
         }
@@ -231,7 +239,16 @@ impl Adoption {
             .map(|(interface, net)| (interface.clone(), net.to_string()))
             .collect();
 
-        let notes = vrrp.iter().flat_map(|(_, it)| it.notes.clone()).collect();
+        let mut notes = BTreeSet::new();
+        for (node, note) in vrrp
+            .iter()
+            .flat_map(|(node, it)| it.notes.iter().map(move |it| (node, it)))
+        {
+            notes.insert(match vrrp.iter().all(|(_, it)| it.notes.contains(note)) {
+                true => note.clone(),
+                false => format!("{node}: {note}"),
+            });
+        }
         adoption.add_groups(&sets, notes, &holders, &candidates, options)?;
         Ok(adoption)
     }
@@ -285,6 +302,9 @@ impl Adoption {
                     quoted(name),
                     quoted_list(order)
                 );
+            }
+            if !translation.units.is_empty() {
+                self.script_holders.insert(name.clone(), holder);
             }
             self.scripts.extend(translation.units);
             self.patience = self
@@ -398,7 +418,9 @@ impl Adoption {
     pub fn install_scripts(&self, plan: &mut Plan, candidates: &[String]) {
         for node in candidates.iter().filter(|_| !self.scripts.is_empty()) {
             let units = self.scripts.clone();
-            plan.run(node, HostAction::InstallScripts { units });
+            let held = self.script_holders.iter().filter(|(_, it)| *it == node);
+            let held = held.map(|(group, _)| group.clone()).collect();
+            plan.run(node, HostAction::InstallScripts { units, held });
         }
     }
 

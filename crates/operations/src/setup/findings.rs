@@ -193,6 +193,8 @@ impl<'a> Findings<'a> {
                     "add --data {}, or use --database for a database's own replication",
                     shell_quote(path)
                 )
+            } else if path.starts_with("/home/") {
+                "add --data with the service's own directory in it".into()
             } else {
                 "configure the service to keep it on a volume".into()
             };
@@ -216,7 +218,12 @@ impl<'a> Findings<'a> {
             .flat_map(Entries::keys)
             .collect::<BTreeSet<_>>()
         {
-            if self.group.syncs(path) || self.group.syncs_below(path) {
+            let is_data = self
+                .accepted
+                .data
+                .iter()
+                .any(|it| Path::new(path).starts_with(it));
+            if is_data || self.group.syncs(path) || self.group.syncs_below(path) {
                 continue;
             }
             let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);

@@ -4,7 +4,7 @@ use hotspare_checks::programs::script_problem;
 use hotspare_cluster::lines::quoted_list;
 use hotspare_config::quoted;
 use hotspare_daemon::shell_quote;
-use hotspare_protocol::adoption::{Instance, Keepalived, SCRIPT_UNITS, Tracker};
+use hotspare_protocol::adoption::{Instance, Keepalived, SCRIPT_UNITS, Tracker, adoption_mark};
 use hotspare_units::text::word;
 use ipnetwork::IpNetwork;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,10 +85,12 @@ impl<'a> Set<'a> {
         self.0.values().flatten().copied()
     }
 
+    /// Returns the addresses, apart from link-local ones, which every interface can have.
     pub fn ips(&self) -> BTreeSet<IpAddr> {
         self.instances()
             .flat_map(networks)
             .map(|(_, net)| net.ip())
+            .filter(|it| !matches!(it, IpAddr::V6(ip) if ip.is_unicast_link_local()))
             .collect()
     }
 
@@ -157,14 +159,51 @@ impl<'a> Set<'a> {
             ));
         }
 
-        let yields = self.preempts(best_other) || !self.0.contains_key(best_other.as_str());
-        self.add_checks(yields.then_some(lead), given, &mut result);
+        let lead = match self.0.contains_key(best_other.as_str()) {
+            true => self.preempts(best_other).then_some(lead),
+            false => Some(0),
+        };
+        self.note_differences(candidates, &mut result);
+        self.add_checks(lead, given, &mut result);
         self.add_scripts(name, &mut result);
         if !result.units.is_empty() && !given.has_address_order {
             result.lines.push("address-order \"first\"".into());
         }
         self.add_addresses(candidates, given, &mut result);
         result
+    }
+
+    /// Names what the other candidates have of their own, because the group takes it from the first.
+    fn note_differences(&self, candidates: &[String], result: &mut Translation) {
+        let first = &candidates[0];
+        let of = |node: &String| self.0.get(node.as_str()).into_iter().flatten();
+        let routes = |node| {
+            let routes = of(node).flat_map(|it| &it.routes);
+            BTreeSet::from_iter(routes.map(|it| (&it.destination, &it.via, it.metric)))
+        };
+        let timing = |it: &Tracker| (it.interval, it.timeout, it.rise, it.fall, it.weight);
+        let trackers = |node| of(node).flat_map(|it| &it.trackers);
+        for node in &candidates[1..] {
+            if of(node).next().is_none() {
+                result.notes.push(format!(
+                    "keepalived does not run {} on {node}, which therefore gets the settings of {first}",
+                    self.name()
+                ));
+            }
+            for (destination, ..) in routes(node).difference(&routes(first)) {
+                result.notes.push(format!(
+                    "{node}'s own route to {destination} is not carried over; all nodes get the routes of {first}"
+                ));
+            }
+            for own in trackers(node) {
+                if trackers(first).any(|it| it.name == own.name && timing(it) != timing(own)) {
+                    result.notes.push(format!(
+                        "{node} has another timing or weight for the check {}; all nodes get those in the plan",
+                        own.name
+                    ));
+                }
+            }
+        }
     }
 
     /// Adds the tracked scripts and interfaces. A weight moves the address only if it exceeds the holder's `lead`.
@@ -209,7 +248,7 @@ impl<'a> Set<'a> {
                 _ if lead.is_some_and(|lead| weight.abs() > lead) => " effect=\"last-resort\"",
                 _ => {
                     result.notes.push(format!(
-                        "the check {name} will only warn, because its weight never moves the address. For a failover, \
+                        "the check {name} will only warn, because its weight alone does not move the address. For a failover, \
                          change its `effect` to \"last-resort\""
                     ));
                     " effect=\"warning\""
@@ -224,6 +263,8 @@ impl<'a> Set<'a> {
 
     /// Adds a unit for each notify script. Like keepalived, the role neither waits for it nor fails with it.
     fn add_scripts(&self, group: &str, result: &mut Translation) {
+        let mark = adoption_mark(group);
+        let has_scripts = self.instances().any(|it| !it.on_backup.is_empty());
         for (keyword, state) in [("unit", "master"), ("standby-unit", "backup")] {
             let scripts = |node: &'a str| {
                 let of = |it: &&'a Instance| {
@@ -241,7 +282,9 @@ impl<'a> Set<'a> {
                         .filter(|it| seen.insert(*it)),
                 )
             };
-            for index in 0..self.0.keys().map(|it| scripts(it).len()).max().unwrap_or(0) {
+            // A master unit removes the mark, so there is one even without a script.
+            let counts = self.0.keys().map(|it| scripts(it).len());
+            for index in 0..counts.fold(usize::from(has_scripts), usize::max) {
                 let commands = self
                     .0
                     .keys()
@@ -249,10 +292,14 @@ impl<'a> Set<'a> {
                 let command =
                     Vec::from_iter(per_node(&commands.collect()).iter().map(|it| word(it)));
                 let name = format!("{SCRIPT_UNITS}{group}-{state}-{}.service", index + 1);
-                let text = format!(
-                    "[Unit]\nDescription=Former {state} script of keepalived\n\n[Service]\nRemainAfterExit=yes\nExecStart=-{}\n",
+                let mut text = format!(
+                    "[Unit]\nDescription=Former {state} script of keepalived\n\n[Service]\nRemainAfterExit=yes\n\
+                     ExecStart=-/bin/sh -c 'test -e {mark} || exec \"$$@\"' - {}\n",
                     command.join(" ")
                 );
+                if state == "master" {
+                    text += &format!("ExecStop=rm -f {mark}\n");
+                }
                 result.lines.push(format!("{keyword} {}", quoted(&name)));
                 result.units.insert(name, text);
             }
@@ -368,6 +415,23 @@ mod tests {
     }
 
     #[test]
+    fn what_only_the_standby_has_is_named() {
+        let mut beta = instance(9, 100, -5);
+        beta.routes.push(hotspare_protocol::adoption::VirtualRoute {
+            destination: "203.0.113.0/24".into(),
+            ..Default::default()
+        });
+        let notes = translate(vec![instance(9, 110, -20)], vec![beta])
+            .remove(0)
+            .notes;
+        assert!(notes[0].contains("route to 203.0.113.0/24") && notes[1].contains("check up"));
+
+        let alone = translate(vec![instance(9, 110, -20)], Vec::new()).remove(0);
+        assert!(alone.notes[0].contains("does not run vi9 on beta"));
+        assert!(alone.lines.iter().any(|it| it.contains("last-resort")));
+    }
+
+    #[test]
     fn only_a_sync_group_joins_instances() {
         let both = |group: Option<&str>| {
             Vec::from([8, 9].map(|host| Instance {
@@ -400,7 +464,7 @@ mod tests {
         let [backup, master] = &Vec::from_iter(units.into_values())[..] else {
             panic!()
         };
-        assert!(backup.ends_with("ExecStart=-/bin/down\n"));
+        assert!(backup.ends_with(" - /bin/down\n"));
         assert!(
             master.contains(
                 "$$(uname -n) in alpha|alpha.*) exec /bin/up 'to beta';; beta|beta.*) exec /bin/up"

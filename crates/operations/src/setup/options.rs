@@ -31,7 +31,10 @@ pub fn knows_defaults(all: &FactsByNode) -> bool {
 }
 
 impl SetupOptions {
-    pub fn new(args: Setup) -> Result<Self> {
+    pub fn new(mut args: Setup) -> Result<Self> {
+        for unit in args.units.iter_mut().filter(|it| !it.contains('.')) {
+            *unit += ".service";
+        }
         Ok(Self {
             outage_budget: args
                 .outage_budget
@@ -249,9 +252,12 @@ impl SetupOptions {
                 "the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"
             )
         };
-        let hint =
-            "To add a service to a running cluster, name a new or an existing group with --group."
-                .to_owned();
+        let first = &config.groups[0];
+        let units = String::from_iter(first.units.iter().map(|it| format!(" --unit {it}")));
+        let hint = format!(
+            "To add a unit to group {0}, add `--group {0}{units}`. For a separate service, name a new group with --group.",
+            first.name
+        );
         Err(preflight_error(
             &missing
                 .iter()

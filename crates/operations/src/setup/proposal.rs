@@ -12,10 +12,11 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
     let args = &options.args;
     let runs = |node: &&String| all.get(*node).is_some_and(|it| !it.active.is_empty());
     let mut nodes = args.copy_from.iter().chain(&args.nodes);
-    let Some(source) = nodes
-        .find(runs)
-        .filter(|_| !args.adopt && args.database.is_none())
-    else {
+    if args.adopt || args.database.is_some() || args.units.is_empty() {
+        return Ok(false);
+    }
+    let Some(source) = nodes.find(runs) else {
+        print("The rest of the application can be proposed only while its service runs.\n");
         return Ok(false);
     };
     let request = NodeRequest::Application {
@@ -67,6 +68,7 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
         text += &(strip_controls(&line) + "\n");
     }
 
+    let has_guess = found.units.iter().any(|it| it.is_guess);
     let units = Vec::from_iter(found.units.into_iter().map(|it| it.name));
     let data = Vec::from_iter(found.data.into_iter().map(|it| it.name));
     let destination = witness.as_ref().map(|it| &options.destinations[it]);
@@ -74,13 +76,19 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
     text += &format!("The complete command is:\n  {}\n", strip_controls(&command));
     print(&text);
     if args.yes || args.dry_run || !is_interactive() {
+        print("The command that you gave continues without these parts.\n");
         return Ok(false);
     }
     reveal(&text);
-    if !matches!(
-        ask("Use it instead? [Y/n]")?.to_lowercase().as_str(),
-        "" | "y" | "yes"
-    ) {
+    let choices = if has_guess { "[y/N]" } else { "[Y/n]" };
+    let is_accepted = match ask(&format!("Use it instead? {choices}"))?
+        .to_lowercase()
+        .as_str()
+    {
+        "" => !has_guess,
+        answer => answer == "y" || answer == "yes",
+    };
+    if !is_accepted {
         return Ok(false);
     }
     options.args.units = units;

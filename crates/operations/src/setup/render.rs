@@ -97,7 +97,8 @@ pub fn render_plan(
             .map(|database| database.summary.as_str()),
     );
 
-    for unit in &options.args.units {
+    let is_gated = existing && all[&plan.candidates[0]].runs;
+    for unit in options.args.units.iter().filter(|_| !is_gated) {
         let runs = |name: &&str| all[*name].active.contains(unit);
         let first = plan.candidates[0].as_str();
         let others: Vec<&str> = plan.candidates[1..]
