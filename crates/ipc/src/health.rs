@@ -143,7 +143,12 @@ pub fn bad_for(group: &str, found: &[Finding]) -> String {
         .iter()
         .filter(|finding| finding.grade == Grade::Bad)
         .find(concerns);
-    bad.map(Finding::describe).unwrap_or_default()
+    match bad {
+        Some(full) if full.lacks_space && full.group.is_some() => {
+            format!("{} ({})", full.describe(), full.next)
+        }
+        _ => bad.map(Finding::describe).unwrap_or_default(),
+    }
 }
 
 #[cfg(test)]
