@@ -198,7 +198,7 @@ pub fn install_scripts(units: &BTreeMap<String, String>, held: &[String]) -> Res
 
 /// Removes the units of the notify scripts with their drop-ins and marks.
 pub fn remove_scripts() {
-    for directory in [UNITS, "/run"] {
+    for directory in [UNITS, hotspare_os::unit_block::DIRECTORY, "/run"] {
         for name in files::names(directory).filter(|it| it.starts_with(SCRIPT_UNITS)) {
             let path = Path::new(directory).join(name);
             let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
