@@ -6,6 +6,7 @@ use hotspare_daemon::{say, say_error};
 use hotspare_ipc::replica::SyncState;
 use hotspare_ipc::{GroupStatus, Role};
 use hotspare_os::prelude::*;
+use hotspare_protocol::session::HostAction;
 use hotspare_protocol::volume::VolumeState;
 use hotspare_remote::NodeRequest;
 use hotspare_ui::progress::ProgressBar;
@@ -249,7 +250,9 @@ pub fn service_failure(
             }) {
                 last_active = now;
             }
-            let failed = known().find(|(node, group)| is_backing_off(group, node));
+            let failed = known().find(|(node, group)| {
+                is_backing_off(group, node) || has_failed_unit(cluster, group, node)
+            });
             let state = failed
                 .or(known().next())
                 .map(|(node, group)| format!("{node}: {}", group.state));
@@ -276,6 +279,14 @@ pub fn service_failure(
         }
         cluster.sleep();
     }
+}
+
+/// Checks whether a primary keeps the role although a unit has failed, as it does for a unit that has never worked.
+fn has_failed_unit(cluster: &dyn Cluster, group: &GroupStatus, node: &str) -> bool {
+    let check = HostAction::CheckUnits {
+        units: group.stopped.clone(),
+    };
+    !group.stopped.is_empty() && cluster.call(node, &check.into()).is_err()
 }
 
 fn is_backing_off(group: &GroupStatus, node: &str) -> bool {
