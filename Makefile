@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness
+.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness dist
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -14,7 +14,7 @@ describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*
 
 help:    ## List the targets
 	@$(call describe,Everyday,demo test check fix unit lab help)
-	@$(call describe,Building and installing,build install uninstall deb witness book tools)
+	@$(call describe,Building and installing,build install uninstall deb witness dist book tools)
 	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice soak torture torture-disk torture-db)
 	@$(call describe,Protocol verification,sim sim-volume faults proof model mutants fuzz)
 	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench)
@@ -139,6 +139,8 @@ deb: build ## Build Debian packages in target/deb
 	@FROM=$(or $(CARGO_TARGET_DIR),target)/release packaging/deb/build.sh
 witness: ## Build the static witness in target/witness: ARCH="x86_64 aarch64"
 	@packaging/witness.sh $(or $(ARCH),x86_64 aarch64)
+dist: deb witness ## Build a release in target/dist: the packages, the static witnesses and their checksums
+	@packaging/dist.sh $(or $(ARCH),x86_64 aarch64)
 lintian: $(if $(COMPILED),,deb) ## Check the Debian packages with lintian
 	@vm-tests/tools.sh lintian
 	$(if $(COMPILED),@OUT=target/deb-dev COMPRESS=gzip FROM=$(or $(CARGO_TARGET_DIR),target)/debug packaging/deb/build.sh >/dev/null)

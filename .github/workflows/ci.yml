@@ -64,6 +64,26 @@ jobs:
           path: target/witness/*/hotspare
           if-no-files-found: error
 
+  release:
+    if: startsWith(github.ref, 'refs/tags/')
+    needs: test
+    strategy:
+      matrix:
+        include:
+          - { machine: x86_64, runner: ubuntu-24.04 }
+          - { machine: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: make dist ARCH=${{ matrix.machine }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-${{ matrix.machine }}
+          path: target/dist
+          if-no-files-found: error
+
   nix:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
