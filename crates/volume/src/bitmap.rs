@@ -20,6 +20,9 @@ use std::time::Duration;
 pub const HOT_MAX: usize = 32 * 1024;
 /// A page with this many hot extents, an eighth of them, becomes hot as a whole.
 const BUSY_PAGE: usize = 64;
+/// A write that follows this many hot extents is sequential, and makes [`EXTENTS_AHEAD`] more of them hot.
+const SEQUENCE_MIN: usize = 4;
+const EXTENTS_AHEAD: usize = 16;
 /// The number of idle extents among which the least recently used one is evicted.
 const EVICTION_CANDIDATES: usize = 32;
 
@@ -325,7 +328,7 @@ impl DirtyBitmaps {
             };
             if cold {
                 self.widen_intent(
-                    page,
+                    extent,
                     HotExtent {
                         version,
                         users: 0,
@@ -350,11 +353,19 @@ impl DirtyBitmaps {
         needs
     }
 
-    /// Makes every extent of a busy page hot. The page is being written anyway, and would be again for each of them.
-    fn widen_intent(&mut self, page: usize, intent: HotExtent) {
-        let extents = self.shape.extents_of(page);
-        let hot = self.hot.range(extents.clone()).count();
-        if hot >= self.busy_page && self.hot.len() + extents.len() - hot <= self.hot_max {
+    /// Makes the extents hot that will probably be written after `extent`: all of a busy page, or the next ones of a
+    /// sequence. The page is being written anyway, and would be again for each of them.
+    fn widen_intent(&mut self, extent: usize, intent: HotExtent) {
+        let page = self.shape.extents_of(extent / self.shape.page_extents);
+        let count_hot = |extents| self.hot.range::<usize, _>(extents).count();
+        let extents = if count_hot(page.clone()) >= self.busy_page {
+            page
+        } else if count_hot(extent.saturating_sub(SEQUENCE_MIN)..extent) == SEQUENCE_MIN {
+            extent..page.end.min(extent + 1 + EXTENTS_AHEAD)
+        } else {
+            return;
+        };
+        if self.hot.len() + extents.len() - count_hot(extents.clone()) <= self.hot_max {
             extents.for_each(|extent| _ = self.hot.entry(extent).or_insert(intent));
         }
     }

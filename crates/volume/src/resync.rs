@@ -1,9 +1,9 @@
 //! The primary's side of a resync: skipping, comparing and copying the dirty blocks (R5).
 
 use crate::fault::{VolumeFault, is_disabled};
-use crate::geometry::{Geometry, Range};
+use crate::geometry::{BLOCK, Geometry, Range};
 use crate::message::{BufferId, Command, DiskTask, ToReplica};
-use crate::primary::{LockOwner, Peer, PeerState, ResyncBlock, ResyncMethod};
+use crate::primary::{LockOwner, Peer, PeerState, Primary, ResyncBlock, ResyncMethod};
 use crate::verify::Digest;
 use crate::volume::{PendingIo, Role, Volume};
 use hotspare_core::NodeId;
@@ -13,10 +13,35 @@ use std::time::Duration;
 const RESYNC_DEPTH: usize = 8;
 /// The limit while applications are active, so that a request waits for at most one block.
 const RESYNC_DEPTH_BUSY: usize = 1;
+/// The maximum length of a resync request in blocks. A disk with few operations per second needs long ones.
+const RESYNC_BLOCKS_MAX: u64 = 8;
+/// A request covers at most this fraction of the streak before it, which limits what a wrong guess copies in vain.
+const STREAK_PER_REQUEST: u64 = 32;
+/// The streak at which requests have their full length.
+const STREAK_MAX: u64 = STREAK_PER_REQUEST * RESYNC_BLOCKS_MAX * BLOCK;
 /// Applications count as active for this long after a request.
 const BUSY_FOR: Duration = Duration::from_millis(20);
 /// After a mismatch, only every nth block is compared before it is copied.
 const COMPARE_EVERY: u64 = 16;
+
+impl Peer {
+    /// Extends the streak by a finished request, or ends it if the link or the disk is too slow for long requests.
+    pub(crate) fn record_resynced(&mut self, block: &ResyncBlock, now: Duration, grace: Duration) {
+        if now < block.since + grace / 4 {
+            self.resync_streak += block.range.len;
+        } else {
+            self.resync_streak /= 2;
+        }
+        self.resync_streak = self.resync_streak.min(STREAK_MAX);
+    }
+}
+
+impl Primary {
+    /// Whether applications are using the volume, so that a resync or a verification should make way.
+    pub(crate) fn is_in_use(&self, now: Duration) -> bool {
+        now.saturating_sub(self.last_request_at) < BUSY_FOR && !self.is_throttled()
+    }
+}
 
 impl Volume {
     /// Resyncs dirty blocks a few at a time, and requests a flush once all are copied.
@@ -84,8 +109,8 @@ impl Volume {
         };
 
         let copy = primary.next + 1;
-        let busy = now.saturating_sub(primary.last_request_at) < BUSY_FOR;
-        let most = if busy && !primary.is_throttled() {
+        let is_in_use = primary.is_in_use(now);
+        let most = if is_in_use {
             RESYNC_DEPTH_BUSY
         } else {
             RESYNC_DEPTH
@@ -112,13 +137,21 @@ impl Volume {
             );
             (Range { at, len: end - at }, ResyncMethod::FindHole)
         } else {
-            let Some((extent, block)) = peer.resync_queue.take() else {
+            let length = if is_in_use || checks_flush {
+                1
+            } else {
+                peer.resync_streak / (STREAK_PER_REQUEST * both.block)
+            };
+            let length = length.clamp(1, RESYNC_BLOCKS_MAX);
+            let Some((extent, first, last)) = peer.resync_queue.take_adjacent(length) else {
                 return false;
             };
+            let at = both.block_range(extent, first).at;
+            let len = both.block_range(extent, last).end() - at;
             // After a match, the next block probably matches too. Otherwise, compare only occasionally.
             let compare = checks_flush || peer.last_matched || copy.is_multiple_of(COMPARE_EVERY);
             (
-                both.block_range(extent, block),
+                Range { at, len },
                 if compare {
                     ResyncMethod::Compare
                 } else {
@@ -224,9 +257,13 @@ impl Volume {
                 .end_run(same || is_disabled(VolumeFault::HoleOnOneSide));
             return true;
         }
-        peer.last_matched = same;
+        let block = *copying;
+        if std::mem::replace(&mut peer.last_matched, same) != same {
+            peer.resync_streak = 0;
+        }
         if same || is_disabled(VolumeFault::ComparedIsSame) {
             peer.copies.remove(&copy);
+            peer.record_resynced(&block, now, self.config.grace);
             return true;
         }
         if checks_flush && !self.recovery.was_writing(range) {

@@ -52,12 +52,25 @@ impl ResyncQueue {
     }
 
     /// Removes the next block and returns its extent and its index in that extent.
-    pub fn take(&mut self) -> Option<(usize, u32)> {
+    fn take(&mut self) -> Option<(usize, u32)> {
         let extent = self.first()?;
         let block = self.words[extent].trailing_zeros();
         self.words[extent] &= self.words[extent] - 1;
         self.left -= 1;
         Some((extent, block))
+    }
+
+    /// Removes up to `length` adjacent blocks of one extent. Returns the extent, and the first and the last of them.
+    pub fn take_adjacent(&mut self, length: u64) -> Option<(usize, u32, u32)> {
+        let (extent, first) = self.take()?;
+        let mut last = first;
+        while u64::from(last - first + 1) < length
+            && self.words[extent] != 0
+            && self.words[extent].trailing_zeros() == last + 1
+        {
+            (_, last) = self.take()?;
+        }
+        Some((extent, first, last))
     }
 
     /// Removes the next extents if they are queued whole and may be holes. Finish with [`ResyncQueue::end_run`].
@@ -133,6 +146,16 @@ mod tests {
             [Some((1, 2)), Some((3, 63)), None, None]
         );
         assert_eq!((queue.left(), ResyncQueue::default().take()), (0, None));
+    }
+
+    #[test]
+    fn adjacent_blocks_end_at_a_gap_and_at_the_end_of_their_extent() {
+        let mut queue = ResyncQueue::new(vec![0b1011_1110 | 3 << 62, 1]);
+        let taken = Vec::from_iter(std::iter::from_fn(|| queue.take_adjacent(4)));
+        assert_eq!(
+            taken,
+            [(0, 1, 4), (0, 5, 5), (0, 7, 7), (0, 62, 63), (1, 0, 0)]
+        );
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! Decides when a primary gives up on a disk that does not respond.
+//! Decides when a disk that does not respond counts as hung, and when a primary gives up on it.
 //!
 //! A stall is worth a failover only if the service waits for the disk and another node can take over. The freeze of a
 //! backup usually meets neither condition, so the primary waits, as a single machine would.
 
 use crate::event::Event;
+use crate::message::{DiskTask, ToPrimary};
 use crate::primary::{PeerState, Primary};
+use crate::replica::Replica;
 use crate::volume::{Role, Volume};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,15 +15,34 @@ use std::time::Duration;
 const BUSY_FACTOR: u32 = 10;
 /// The additional time for a disk that no request waits for. A frozen file system on the volume sends no writes.
 const IDLE_ALLOWANCE: Duration = Duration::from_secs(120);
+/// A disk is under load once this many blocks have been written to it without a flush.
+const LOAD_BLOCKS: u64 = 16;
+
+/// A standby's sign that its disk is busy. No write has this number, so earlier releases ignore it.
+pub(crate) const STILL_WORKING: ToPrimary = ToPrimary::Wrote { number: 0 };
 
 /// The outstanding operations of the local disk, including abandoned ones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskProgress {
     started: BTreeMap<u64, Duration>,
     advanced_at: Duration,
+    unflushed_bytes: u64,
+    loaded_at: Option<Duration>,
 }
 
 impl DiskProgress {
+    /// Notes the load that a task puts on a disk with blocks of `block` bytes.
+    pub(crate) fn weigh(&mut self, task: &DiskTask, block: u64, now: Duration) {
+        match task {
+            DiskTask::Write { range, .. } => self.unflushed_bytes += range.len,
+            DiskTask::Flush => self.unflushed_bytes = 0,
+            _ => return,
+        }
+        if self.unflushed_bytes >= LOAD_BLOCKS * block {
+            self.loaded_at = Some(now);
+        }
+    }
+
     pub(crate) fn start(&mut self, id: u64, now: Duration) {
         self.started.insert(id, now);
     }
@@ -88,6 +109,28 @@ impl Volume {
         self.disk
             .deadline(self.config.disk_timeout)
             .is_some_and(|deadline| self.now >= deadline)
+    }
+
+    /// Keeps the primary waiting for this standby while its disk is under load and does not hang. Such a disk can take
+    /// seconds to empty its cache.
+    pub(crate) fn report_busy_disk(&mut self) {
+        let Role::Replica(Replica {
+            link: Some(link), ..
+        }) = &self.role
+        else {
+            return;
+        };
+        let (grace, timeout) = (self.config.grace, self.config.disk_timeout);
+        let (Some(since), Some(deadline)) = (self.disk.busy_since(), self.disk.deadline(timeout))
+        else {
+            return;
+        };
+        let is_loaded = self.disk.loaded_at.is_some_and(|at| at + timeout > since);
+        let is_late = self.now >= since + grace / 8;
+        // The primary waits for one more grace period after the last report.
+        if is_loaded && is_late && self.now + grace < deadline {
+            self.answer(link.session, STILL_WORKING);
+        }
     }
 
     /// Whether this primary is about to give up on its disk, and needs [`crate::Input::MayFailOver`].

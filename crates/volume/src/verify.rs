@@ -14,7 +14,7 @@ use crate::volume::{PendingIo, Role, Volume};
 use hotspare_core::{NodeId, NodeSet};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of blocks in flight, kept low to favour application I/O.
+/// The number of blocks in flight. While applications use the volume, it is one.
 const IN_FLIGHT_MAX: usize = 2;
 /// Verification stops after this many mismatches.
 const DIFFERENCES_MAX: usize = 1024;
@@ -72,6 +72,11 @@ impl Volume {
             let Role::Primary(primary) = &mut self.role else {
                 return;
             };
+            let most = if primary.is_in_use(self.now) {
+                1
+            } else {
+                IN_FLIGHT_MAX
+            };
             let Some(verify) = primary.verify.as_mut().filter(|_| !primary.sealed) else {
                 return;
             };
@@ -82,7 +87,7 @@ impl Volume {
                 }
                 return;
             }
-            if verify.checks.len() >= IN_FLIGHT_MAX {
+            if verify.checks.len() >= most {
                 return;
             }
             let range = exposed.block_at(verify.next);

@@ -13,9 +13,10 @@ use hotspare_backing::job::Job;
 use hotspare_backing::ring::{Outcome, Ring};
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::{HOLE, Range, WriteKind};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, LazyLock, Mutex, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 /// Size of the thread pool without and with io_uring.
@@ -281,15 +282,17 @@ fn completion(backing: &Backing, id: u64, done: io::Result<Option<Shared>>) -> E
     }
 }
 
-/// Hashes a block. Unused blocks are common, and recognising them is much cheaper.
+/// Hashes some blocks. Unused blocks are common, and recognising them is much cheaper.
 fn digest(bytes: &[u8]) -> hotspare_volume::Digest {
     static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
-    static OF_ZEROS: LazyLock<hotspare_volume::Digest> =
-        LazyLock::new(|| Blake2s256::digest(ZEROS).into());
-    if bytes == ZEROS {
-        *OF_ZEROS
+    static OF_ZEROS: Mutex<BTreeMap<usize, hotspare_volume::Digest>> = Mutex::new(BTreeMap::new());
+    let hash = || Blake2s256::digest(bytes).into();
+    if bytes.chunks(ZEROS.len()).all(|block| block == ZEROS) {
+        *threads::lock(&OF_ZEROS)
+            .entry(bytes.len())
+            .or_insert_with(hash)
     } else {
-        Blake2s256::digest(bytes).into()
+        hash()
     }
 }
 

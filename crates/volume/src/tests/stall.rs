@@ -109,3 +109,76 @@ fn a_disk_that_completes_other_writes_gets_ten_timeouts() {
     }
     assert!(has_given_up(&harness));
 }
+
+/// Returns a pair whose standby has stopped completing anything, with a write of `len` bytes.
+fn stalled_standby(len: u64) -> Harness {
+    let mut harness = Harness::both();
+    harness.stalled.insert(B);
+    harness.submit(Request {
+        range: range(0, len),
+        ..write(1)
+    });
+    harness
+}
+
+fn is_dropped(harness: &Harness) -> bool {
+    harness.happened(|event| *event == Event::TooSlow { peer: B })
+}
+
+#[test]
+fn a_standby_under_load_gets_the_disk_timeout() {
+    let mut harness = stalled_standby(2 << 20);
+    harness.run(4700);
+    assert!(!is_dropped(&harness));
+    harness.run(400);
+    assert!(is_dropped(&harness));
+
+    let mut harness = stalled_standby(2 << 20);
+    harness.run(4700);
+    harness.release(B);
+    harness.run(10_000);
+    assert_eq!(harness.completed, [(1, true)]);
+    assert!(!is_dropped(&harness));
+}
+
+#[test]
+fn a_standby_that_is_silent_or_not_under_load_gets_only_the_grace_period() {
+    for (len, is_connected) in [(4096, true), (2 << 20, false)] {
+        let mut harness = stalled_standby(len);
+        harness.connected = is_connected;
+        harness.run(2100);
+        assert!(is_dropped(&harness), "{len}");
+    }
+}
+
+#[test]
+fn a_resync_uses_long_requests_only_while_the_volume_is_idle() {
+    for is_in_use in [false, true] {
+        let size = 64 << 20;
+        let resize = |block: &mut Superblock| block.size = size;
+        let blank = |block: &mut Superblock| {
+            (block.size, block.generation, block.consistent) = (size, 0, false);
+        };
+        let mut harness = Harness::new(
+            replica_with_capacity(A, B, size, resize),
+            replica_with_capacity(B, A, size, blank),
+        );
+        harness.promote(A, 1);
+        harness.sets(1, &[A], &[A]);
+        if is_in_use {
+            harness.submit(read(1));
+        }
+        harness.connect();
+        assert!(harness.copies[&A].is_joined(B));
+
+        let lengths = harness.sent.iter().filter_map(|message| match message {
+            ToReplica::Check { range, .. } | ToReplica::Copy { range, .. } => Some(range.len),
+            _ => None,
+        });
+        let longest = if is_in_use { 64 << 10 } else { 512 << 10 };
+        assert_eq!(
+            (lengths.clone().max(), lengths.sum()),
+            (Some(longest), size)
+        );
+    }
+}

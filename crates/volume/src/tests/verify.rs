@@ -59,6 +59,12 @@ fn a_block_is_not_hashed_during_a_write() {
     harness.stalled.insert(A);
     harness.submit(write(1));
     harness.input(A, Input::Verify);
+    assert_eq!(
+        harness.copies[&A].verifying(),
+        Some((1, 64)),
+        "it makes way for the write"
+    );
+    harness.run(100);
     assert!(!digested(&harness, A, 0) && digested(&harness, A, 65536));
     assert_eq!(
         harness.copies[&A].verifying(),
