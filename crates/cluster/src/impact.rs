@@ -257,7 +257,7 @@ mod tests {
     fn only_the_primary_defers_a_change_of_units() {
         let other_unit = TEXT.replace("nginx.service", "httpd.service");
         let follows = deferred_changes(&read(TEXT), &read(&other_unit), &["default"]);
-        assert!(follows[0].contains("by itself"), "{follows:?}");
+        assert!(follows[0].contains("without a switchover"), "{follows:?}");
 
         let released = other_unit.replace("defaults \"0.7\"", "");
         let waits = deferred_changes(&read(TEXT), &read(&released), &["default"]);
