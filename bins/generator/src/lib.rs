@@ -104,11 +104,11 @@ fn generate(args: &Args) -> Result<Exit> {
 
     // The held groups come last, so that a unit that moves to another group stays behind the gate that started it.
     for other in others {
-        files.extend(other.render(me, &members));
+        files.extend(other.render(me, &members, &unit_files));
     }
     for held in &held {
         let me = identity::this_node(held.config, args.node.as_deref());
-        files.extend(held.render(me.ok().map(|me| me.name.as_str()), &members));
+        files.extend(held.render(me.ok().map(|me| me.name.as_str()), &members, &unit_files));
     }
 
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
@@ -174,8 +174,14 @@ fn configured_groups<'a>(
 
 impl Assignment<'_> {
     /// Renders the group with the interface overrides of `me`.
-    fn render(&self, me: Option<&str>, members: &membership::MembersByGroup) -> Files {
-        let group = me.map_or_else(|| self.group.clone(), |me| self.group.on(me));
+    fn render(
+        &self,
+        me: Option<&str>,
+        members: &membership::MembersByGroup,
+        unit_files: &UnitFiles,
+    ) -> Files {
+        let mut group = me.map_or_else(|| self.group.clone(), |me| self.group.on(me));
+        hotspare_units::put_early_units_first(&mut group.units, unit_files);
         render_group(&group, &members[&group.name], self.source)
     }
 }

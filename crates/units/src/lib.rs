@@ -28,3 +28,4 @@ pub mod unit_files;
 
 pub use addresses::CLAIMERS_MAX;
 pub use builder::{Files, UnitFile};
+pub use shutdown::put_early_units_first;

@@ -1,4 +1,4 @@
-//! Keeps the shutdown free of ordering cycles, which systemd breaks by dropping an arbitrary stop job.
+//! Keeps the boot and the shutdown free of ordering cycles, which systemd breaks by dropping an arbitrary job.
 //!
 //! Some packages order their socket before sockets.target explicitly, and a drop-in cannot undo that. The socket follows
 //! the gate, which follows that target. Only units with a job form a cycle, so the target is left active instead.
@@ -13,9 +13,20 @@ pub fn render<'a>(gated: impl Iterator<Item = &'a String>, unit_files: &UnitFile
         .no_defaults()
         .ignore_isolate();
     gated
-        .flat_map(|unit| unit_files.related(unit, &["Before"]))
-        .filter(|target| ["sockets.target", "paths.target"].contains(&target.as_str()))
+        .flat_map(|unit| early_targets(unit, unit_files))
         .map(|target| (format!("{target}.d/50-hotspare-order.conf"), file.clone()))
+        .collect()
+}
+
+/// Moves the units that precede an early target to the front, because every ordinary service follows that target.
+pub fn put_early_units_first(units: &mut [String], unit_files: &UnitFiles) {
+    units.sort_by_cached_key(|unit| early_targets(unit, unit_files).is_empty());
+}
+
+fn early_targets(unit: &str, unit_files: &UnitFiles) -> Vec<String> {
+    let later = unit_files.related(unit, &["Before"]).into_iter();
+    later
+        .filter(|target| ["sockets.target", "paths.target"].contains(&target.as_str()))
         .collect()
 }
 
@@ -47,5 +58,9 @@ mod tests {
             ["paths.target.d/50-hotspare-order.conf"]
         );
         assert!(files("plain.socket").is_empty());
+
+        let mut units = ["web.service", "plain.socket", "early@a.socket"].map(String::from);
+        put_early_units_first(&mut units, &unit_files);
+        assert_eq!(units, ["early@a.socket", "web.service", "plain.socket"]);
     }
 }

@@ -1,5 +1,5 @@
 # A booting node waits only for the jobs that its group needs, names them, and gates the units that trigger a member.
-# lab-config: outage-budget "5s"; hold-down "1s"
+# lab-config: outage-budget "5s"; hold-down "1s"; unit "first.service"; unit "late.socket"
 from manual_pair import wait_for_status
 
 TRIGGERS = ("nginx.socket", "nginx.path", "nginx.timer")
@@ -14,6 +14,10 @@ UNITS = {
     ),
     # Debian's beanstalkd.socket has this explicit order.
     "nginx.socket": ("sockets", "[Unit]\nPartOf=nginx.service\nBefore=sockets.target\n[Socket]\nListenStream=/run/web.sock"),
+    # The group lists such a socket after an enabled service.
+    "first.service": ("multi-user", "[Service]\nExecStart=sleep infinity"),
+    "late.service": ("multi-user", "[Service]\nExecStart=sleep infinity"),
+    "late.socket": ("sockets", "[Unit]\nBefore=sockets.target\n[Socket]\nListenStream=/run/late.sock"),
     "nginx.path": ("multi-user", "[Unit]\nPartOf=nginx.service\n[Path]\nPathExists=/etc/hostname"),
     "nginx.timer": ("timers", "[Timer]\nOnActiveSec=0"),
 }
