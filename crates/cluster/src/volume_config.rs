@@ -61,7 +61,7 @@ pub fn is_plain(volume: &Volume) -> bool {
         .flat_map(|mount| &mount.options)
         .any(|it| it.contains("subvol"));
     let has_other_binds = data_directories(volume).len() < 2 && !volume.stack.binds.is_empty();
-    volume.mount.is_some() && !is_subvolume && !volume.stack.has_devices() && !has_other_binds
+    volume.direct_mount().is_some() && !is_subvolume && !has_other_binds
 }
 
 /// Renders the `--data` options that create `volume`, each after a space.

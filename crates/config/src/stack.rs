@@ -83,6 +83,15 @@ impl Volume {
             .then(|| format!("hotspare-volume-cleanup@{}.service", self.name))
     }
 
+    /// Returns the mount of a file system that is directly on the volume, without LUKS or LVM in between.
+    #[must_use]
+    pub fn direct_mount(&self) -> Option<&Mount> {
+        if self.stack.has_devices() {
+            return None;
+        }
+        self.mount.as_ref()
+    }
+
     /// Returns the mounts of the volume's file systems, without bind mounts.
     pub fn file_systems(&self) -> impl Iterator<Item = &Mount> {
         self.mount.iter().chain(

@@ -125,9 +125,7 @@ impl LocalVolume {
     /// Returns the file system that is directly on the volume.
     pub fn mount(&self) -> Result<&Mount> {
         self.volume
-            .mount
-            .as_ref()
-            .filter(|_| !self.volume.stack.has_devices())
+            .direct_mount()
             .ok_or_else(|| failure!(No, "volume {} is not a plain file system", self.volume.name))
     }
 

@@ -17,6 +17,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const BLOCK_BYTES: usize = 4096;
 /// The default size of a LUKS2 header with its key slots.
 const LUKS_HEADER_BYTES: usize = 16 << 20;
+const BTRFS_SUPERBLOCK: usize = 64 << 10;
 /// The exit status of cryptsetup(8) for a key that opens no slot.
 const WRONG_KEY: i32 = 2;
 
@@ -30,7 +31,7 @@ pub fn problems(group: &Group, me: &str) -> Vec<Finding> {
     });
     let volumes = group.volumes.iter().filter_map(|volume| {
         Some(
-            check(volume, me)
+            check(group, volume, me)
                 .err()?
                 .about(format!("volume {}", volume.name)),
         )
@@ -69,7 +70,7 @@ fn check_shared(group: &Group, device: &Path) -> Result<(), Finding> {
     }
 }
 
-fn check(volume: &Volume, me: &str) -> Result<(), Finding> {
+fn check(group: &Group, volume: &Volume, me: &str) -> Result<(), Finding> {
     // A container cannot see which modules its host has.
     if !Path::new("/run/systemd/container").exists()
         && let Some(cause) = missing_driver(volume)
@@ -98,6 +99,20 @@ fn check(volume: &Volume, me: &str) -> Result<(), Finding> {
     else {
         return Ok(());
     };
+    if volume
+        .direct_mount()
+        .is_some_and(|mount| mount.kind == "btrfs")
+    {
+        let head = read_head(&backing.path, BTRFS_SUPERBLOCK + BLOCK_BYTES)?;
+        if blocks_btrfs(&head, Path::new("/sys/fs/btrfs"))
+            && !hotspare_ipc::health::runs_here(&group.name)
+        {
+            return Err(problem(
+                "a copy of its file system is mounted, and this kernel cannot mount both",
+                "unmount the copy (findmnt -t btrfs)",
+            ));
+        }
+    }
     let Some(key) = &stack.key_file else {
         return read_head(&backing.path, BLOCK_BYTES).map(drop);
     };
@@ -107,6 +122,17 @@ fn check(volume: &Volume, me: &str) -> Result<(), Finding> {
             "copy it from the primary",
         )
     })
+}
+
+/// Returns whether a file system with the UUID in `head` is mounted, on a kernel that mounts each UUID only once.
+fn blocks_btrfs(head: &[u8], sysfs: &Path) -> bool {
+    let Some(uuid) = head.get(BTRFS_SUPERBLOCK + 32..BTRFS_SUPERBLOCK + 48) else {
+        return false;
+    };
+    let uuid = String::from_iter(uuid.iter().map(|byte| format!("{byte:02x}")));
+    let is_named = |path: &Path| path.to_string_lossy().replace('-', "").ends_with(&uuid);
+    !sysfs.join("features/temp_fsid").exists()
+        && hotspare_os::files::list(sysfs).any(|mounted| is_named(&mounted))
 }
 
 /// `hotspare read-disk`: prints the beginning of a disk.
@@ -193,6 +219,34 @@ fn test_key(key: &Path, header: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mounted_copy_blocks_btrfs_only_on_an_old_kernel() {
+        let directory = tempfile::tempdir().unwrap();
+        let (image, sysfs) = (
+            directory.path().join("image"),
+            directory.path().join("sysfs"),
+        );
+        let uuid = "0f1e2d3c-4b5a-4978-8695-a4b3c2d1e0ff";
+        File::create(&image).unwrap().set_len(128 << 20).unwrap();
+        let mkfs = process::find_tool("mkfs.btrfs").unwrap();
+        assert!(
+            cmd!(mkfs, "-qU", uuid, &image)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        let head = read_uncached(&image, BTRFS_SUPERBLOCK + BLOCK_BYTES).unwrap();
+        let add = |name: &str| std::fs::create_dir_all(sysfs.join(name)).unwrap();
+
+        add(&uuid.replace("0f", "00"));
+        assert!(!blocks_btrfs(&head, &sysfs));
+        add(uuid);
+        assert!(blocks_btrfs(&head, &sysfs));
+        add("features/temp_fsid");
+        assert!(!blocks_btrfs(&head, &sysfs));
+    }
 
     #[test]
     fn a_disk_must_return_data() {

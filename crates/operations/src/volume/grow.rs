@@ -55,7 +55,7 @@ pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>)
         volume.wait_for_standbys(&mut plan, primary);
     }
     volume.run(&mut plan, primary, VolumeAction::Resize);
-    if volume.volume.mount.is_none() || volume.volume.stack.has_devices() {
+    if volume.volume.direct_mount().is_none() {
         plan.result =
             "The volume is not a plain file system. Grow the layers on it with their own tools.\n"
                 .into();
