@@ -82,7 +82,7 @@ fn must_reboot(
     addresses_removed: bool,
 ) -> bool {
     let table = Timetable::new(lost.lease);
-    if let Some(deadline) = deadline_after_freeze(lost, began).filter(|_| addresses_removed) {
+    if addresses_removed && let Some(deadline) = deadline_after_freeze(lost, began) {
         return now.any_past(deadline);
     }
     // A late gate still tries the kill first, because it takes milliseconds and a reboot takes many seconds. A lease that

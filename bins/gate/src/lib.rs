@@ -109,8 +109,10 @@ fn give_up(failed: &str) -> Result<Exit> {
 
 /// Returns why `unit` has not really failed. systemd reports any non-zero exit as a failure, even during a manual restart.
 fn manual_action(unit: &str) -> Option<&'static str> {
+    if unit.is_empty() {
+        return None;
+    }
     parse_manual_action(&systemd::show(LastInvocation::PROPERTIES, &[unit]).ok()?)
-        .filter(|_| !unit.is_empty())
 }
 
 /// Recognises a manual stop or restart in the `systemctl show` output of a unit that has just exited.

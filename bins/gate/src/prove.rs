@@ -275,9 +275,10 @@ fn force_stop(
         }
 
         let now = clock::now();
-        let kill_deadline = after_freeze
-            .filter(|_| left.is_empty())
-            .unwrap_or(kill_deadline);
+        let kill_deadline = match after_freeze {
+            Some(extended) if left.is_empty() => extended,
+            _ => kill_deadline,
+        };
         let is_due =
             now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline));
         if is_due && (!is_halted || !left.is_empty() || remnants.need_reset(group, slice, now)) {

@@ -45,12 +45,9 @@ pub fn register(args: &Args) -> Result {
 
 /// Stops the replica unit cleanly, unless the gate has closed and killed it.
 pub fn stop(args: &Args) -> Result<Exit> {
-    let Some(unit) = args
-        .replica
-        .as_ref()
-        .filter(|_| open_file(&args.group).exists())
-    else {
-        return Ok(Exit::Done);
+    let unit = match &args.replica {
+        Some(unit) if open_file(&args.group).exists() => unit,
+        _ => return Ok(Exit::Done),
     };
     let stopped = systemctl::command("stop", &[unit])
         .run_within(STOP_TIMEOUT)
@@ -67,8 +64,9 @@ pub fn stop(args: &Args) -> Result<Exit> {
 /// Starts the replica unit again after the stop proof, and releases it from the gate. It takes a restart, because systemd
 /// may not have noticed the kill yet.
 pub fn restart(args: &Args) {
-    let Some(unit) = args.replica.as_ref().filter(|_| list(args).exists()) else {
-        return;
+    let unit = match &args.replica {
+        Some(unit) if list(args).exists() => unit,
+        _ => return,
     };
     // The job is refused during a shutdown, and systemctl logs why.
     if let Err(error) = systemctl::command("restart --no-block", &[unit]).status() {

@@ -18,9 +18,11 @@ pub fn run(group: &str) -> Result<Exit> {
     std::thread::sleep(DELAY);
 
     let gate = systemd::show("ActiveState,ExecMainStatus", &[gate])?;
-    if value(&gate, "ActiveState") == "failed"
-        && matches!(value(&gate, "ExecMainStatus"), "69" | "75")
-    {
+    let status = value(&gate, "ExecMainStatus").parse();
+    let had_no_lease = [Exit::Unavailable, Exit::TempFail]
+        .iter()
+        .any(|exit| status == Ok(*exit as u8));
+    if value(&gate, "ActiveState") == "failed" && had_no_lease {
         let _ = systemctl::run_all("reset-failed", &members); // This fails for units that are not loaded.
     }
     Ok(Exit::Done)

@@ -124,7 +124,8 @@ fn socket_inodes(pid: u32) -> impl Iterator<Item = u32> {
 }
 
 fn kill(unit: &Unit) {
-    if let Some(directory) = unit.directory.as_ref().filter(|_| unit.has_processes())
+    if let Some(directory) = &unit.directory
+        && unit.has_processes()
         && let Err(error) = std::fs::write(directory.join("cgroup.kill"), "1")
     {
         say_error!(

@@ -68,11 +68,14 @@ impl Unit {
         if !self.name.ends_with(".service") {
             return None;
         }
-        let next = Some(cgroup::slice_directory(&self.slice).join(&self.name))
-            .filter(|_| !self.slice.is_empty());
-        let now = self.directory.clone().filter(|_| self.has_processes());
-        now.filter(|directory| own(directory))
-            .or(next.filter(|directory| own(directory)))
+        if let Some(current) = &self.directory
+            && self.has_processes()
+            && own(current)
+        {
+            return Some(current.clone());
+        }
+        let next = cgroup::slice_directory(&self.slice).join(&self.name);
+        (!self.slice.is_empty() && own(&next)).then_some(next)
     }
 }
 

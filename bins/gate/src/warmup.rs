@@ -32,7 +32,10 @@ fn own_procs() -> Option<File> {
 pub fn wait(answer: &impl AsFd, signals: &SignalFd) -> Option<StopReason> {
     // One gate is enough, and each migration blocks every fork on the machine.
     let turn = File::open(hotspare_daemon::cgroup::slice_directory("hotspare.slice"));
-    let mut procs = own_procs().filter(|_| turn.as_ref().is_ok_and(|it| it.try_lock().is_ok()));
+    let mut procs = match (own_procs(), &turn) {
+        (Some(procs), Ok(turn)) if turn.try_lock().is_ok() => Some(procs),
+        _ => None,
+    };
     let pause = if procs.is_some() {
         PollTimeout::from(INTERVAL_MS)
     } else {

@@ -59,13 +59,10 @@ pub fn read_fence_test(node: &str) -> Option<FenceTest> {
 
 /// Returns the other voter if this is a fence pair.
 pub fn fence_peer<'a>(config: &'a Config, me: &Node) -> Option<&'a Node> {
-    config.node(
-        config
-            .voters
-            .iter()
-            .find(|voter| **voter != me.name)
-            .filter(|_| config.fence_votes())?,
-    )
+    if !config.fence_votes() {
+        return None;
+    }
+    config.node(config.voters.iter().find(|voter| **voter != me.name)?)
 }
 
 /// Returns whether the fence devices would get this node its peer's vote, if this is a fence pair.

@@ -286,11 +286,11 @@ impl Step {
         if self.new_volumes().next().is_some() {
             reload_lease_client()?;
         }
-        match unused.first().filter(|_| self.before.has_data()) {
-            Some(volume) => {
+        match unused.first() {
+            Some(volume) if self.before.has_data() => {
                 volumes::record_alone(&self.after, volume, &self.plan.me, self.plan.epoch)
             }
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 

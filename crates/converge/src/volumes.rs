@@ -75,11 +75,7 @@ pub fn check(volume: &Volume, me: &str) -> Result {
 
 /// Formats a running volume that gains its first mount, if it is still blank. A mount that fails would fail the role.
 pub fn provide_file_system(volume: &Volume) -> Result {
-    let Some(mount) = volume
-        .mount
-        .as_ref()
-        .filter(|_| !volume.stack.has_devices())
-    else {
+    let Some(mount) = volume.direct_mount() else {
         return Ok(());
     };
     let (device, kind) = (format!("/dev/hotspare/{}", volume.name), &mount.kind);
@@ -121,10 +117,10 @@ pub fn create(volume: &Volume, me: &str, is_first: bool) -> Result {
     if is_first {
         flags.push("--first");
     }
-    match volume.file_systems().next().filter(|_| is_first) {
-        Some(mount) => flags.extend(["--format", &mount.kind]),
-        None if flags.contains(&"--again") => {}
-        None => flags.push("--if-blank"),
+    match volume.file_systems().next() {
+        Some(mount) if is_first => flags.extend(["--format", &mount.kind]),
+        _ if flags.contains(&"--again") => {}
+        _ => flags.push("--if-blank"),
     }
     // A file system discards the space when it is created.
     let reserve = || {
@@ -214,10 +210,7 @@ pub fn must_resize(volume: &Volume) -> bool {
         return false;
     };
     // The metadata of a file system takes less than a fifth of it.
-    let mount = volume
-        .mount
-        .as_ref()
-        .filter(|_| !volume.stack.has_devices());
+    let mount = volume.direct_mount();
     let stats = mount.and_then(|it| nix::sys::statvfs::statvfs(it.mount_point.as_str()).ok());
     stats.is_some_and(|it| it.blocks() * it.fragment_size() < bytes / 5 * 4)
         || control::volume_status(&volume.name).is_ok_and(|it| it.bytes < bytes)

@@ -124,7 +124,9 @@ impl Daemon {
         for (group, target) in self.fencing.running.remove(place).targets {
             let config = &self.groups[&group].config;
             let proven = proof.is_some_and(|proof| config.proofs.contains(&proof));
-            if let Some(proof) = proof.filter(|_| !proven) {
+            if let Some(proof) = proof
+                && !proven
+            {
                 let name = self.config.node_name(target.node);
                 let word = proof.as_str();
                 refused.push(format!(

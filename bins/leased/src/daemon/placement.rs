@@ -32,12 +32,15 @@ impl Placement {
     pub fn new(config: &Config, me: &str) -> Self {
         let rooms = config.capacities();
         let groups = || config.groups_of(me).filter(|group| !group.is_lock());
-        let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some())
+        let has_rules = groups().any(|group| group.follows.is_some() || group.apart.is_some())
             || !rooms.is_empty();
-        let rules = groups()
-            .filter(|_| rules)
-            .map(|group| (group.id, group.placement_rules()))
-            .collect();
+        let rules = if has_rules {
+            groups()
+                .map(|group| (group.id, group.placement_rules()))
+                .collect()
+        } else {
+            BTreeMap::new()
+        };
         Self {
             rules,
             rooms,

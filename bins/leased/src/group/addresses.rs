@@ -81,7 +81,12 @@ impl GroupDriver {
             return None;
         }
 
-        let fewer = missing > std::mem::replace(&mut self.addresses.considered, missing);
-        self.give_up(first.filter(|_| fewer || missing >= self.config.addresses.len())?)
+        let has_lost_more = missing > self.addresses.considered;
+        self.addresses.considered = missing;
+        if has_lost_more || missing >= self.config.addresses.len() {
+            self.give_up(first?)
+        } else {
+            None
+        }
     }
 }

@@ -284,28 +284,25 @@ impl GroupDriver {
         }
 
         let markers = &self.markers;
-        let stopped = || {
-            self.stopped_units()
-                .filter(|_| status.phase == PhaseName::Held)
-        };
-        for (cause, text) in [
-            (
-                Cause::UnitStopped,
-                markers.maintenance.clone().or_else(stopped),
-            ),
-            (
-                Cause::StartBlocked,
-                self.readiness.awaited_job().filter(|_| self.is_starting()),
-            ),
-            (
-                Cause::Ungated,
-                markers.ungated.clone().filter(|_| markers.escape.is_none()),
-            ),
-            (Cause::Strays, self.strays.problem(markers.is_open)),
-        ] {
-            if let Some(text) = text {
-                add(cause, &text);
-            }
+        if let Some(text) = &markers.maintenance {
+            add(Cause::UnitStopped, text);
+        } else if status.phase == PhaseName::Held
+            && let Some(text) = self.stopped_units()
+        {
+            add(Cause::UnitStopped, &text);
+        }
+        if self.is_starting()
+            && let Some(text) = self.readiness.awaited_job()
+        {
+            add(Cause::StartBlocked, &text);
+        }
+        if markers.escape.is_none()
+            && let Some(text) = &markers.ungated
+        {
+            add(Cause::Ungated, text);
+        }
+        if let Some(text) = self.strays.problem(markers.is_open) {
+            add(Cause::Strays, &text);
         }
         for text in self.addresses.problems() {
             add(Cause::Address, &text);
@@ -353,12 +350,11 @@ impl GroupDriver {
         observed.extend(self.resource_in_use(config, now));
 
         // A job that starts before the network waits for its lock, and is not refused.
-        let difference = self
-            .eligibility
-            .machine
-            .difference()
-            .filter(|_| !self.config.is_lock());
-        observed.extend(difference.map(|text| Reason::new(Cause::OtherMachine, text)));
+        if !self.config.is_lock()
+            && let Some(text) = self.eligibility.machine.difference()
+        {
+            observed.push(Reason::new(Cause::OtherMachine, text));
+        }
         if is_standby(self.lease.phase()) {
             observed.extend(
                 self.eligibility
@@ -507,12 +503,9 @@ impl GroupDriver {
     fn differences_from_primary(&mut self, config: &Config, now: Timestamp) -> Vec<Reason> {
         let state = &mut self.eligibility;
         let since = state.config_differs_since.take().unwrap_or(now);
-        let Some(Peer { node, report, .. }) = self
-            .peers
-            .primary()
-            .filter(|_| is_standby(self.lease.phase()))
-        else {
-            return Vec::new();
+        let Peer { node, report, .. } = match self.peers.primary() {
+            Some(primary) if is_standby(self.lease.phase()) => primary,
+            _ => return Vec::new(),
         };
 
         let primary = config.node_name(*node);

@@ -42,9 +42,12 @@ impl Guard {
 
     /// Returns the client that waits for permission to proceed, once after each attachment.
     pub fn grant(&mut self) -> Option<&Client> {
-        self.client
-            .as_ref()
-            .filter(|_| !std::mem::replace(&mut self.is_granted, true))
+        let client = self.client.as_ref()?;
+        if self.is_granted {
+            return None;
+        }
+        self.is_granted = true;
+        Some(client)
     }
 
     /// Tells the guard why it must stop.

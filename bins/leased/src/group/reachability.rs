@@ -99,8 +99,10 @@ impl GroupDriver {
                 .last_served()
                 .map(|(node, at)| (node, at..now));
         }
-        tracker.takeover.take_if(|_| !is_primary);
-        if let Some((_, outage)) = tracker.takeover.as_mut().filter(|_| is_down) {
+        if !is_primary {
+            tracker.takeover = None;
+        }
+        if is_down && let Some((_, outage)) = &mut tracker.takeover {
             outage.end = now;
         }
         tracker.monitor.set_role(now, role);
@@ -160,14 +162,13 @@ impl GroupDriver {
             .iter()
             .enumerate()
             .filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
-        let uplinks = group
-            .uplinks
-            .iter()
-            .enumerate()
-            .filter(|_| self.fitness.all_probes_fail());
-        let failed = probes.chain(checks).chain(uplinks);
+        let mut failed = Vec::from_iter(probes.chain(checks).map(|(_, check)| check));
+        if self.fitness.all_probes_fail() {
+            failed.extend(&group.uplinks);
+        }
         failed
-            .map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout)
+            .into_iter()
+            .map(|check| check.interval.max(check.timeout) * check.fall + check.timeout)
             .chain(units)
             .chain(unanswered)
             .max()

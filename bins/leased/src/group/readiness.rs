@@ -145,9 +145,8 @@ impl Readiness {
         if let Some(unit) = start.and_then(|start| start.delays_standby.as_ref()) {
             return waits_for_job(unit);
         }
-        if let Some(problem) = self
-            .inactive_replica(group)
-            .filter(|_| inactive(".target").is_none())
+        if let Some(problem) = self.inactive_replica(group)
+            && inactive(".target").is_none()
         {
             return problem;
         }

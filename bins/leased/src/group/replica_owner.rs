@@ -38,11 +38,7 @@ impl ReplicaOwner {
             ..Self::default()
         };
 
-        let others = path
-            .parent()
-            .filter(|_| unit.is_some())
-            .into_iter()
-            .flat_map(files::list);
+        let others = unit.and(path.parent()).into_iter().flat_map(files::list);
         for other in others.filter(|other| other.extension() == path.extension() && *other != path)
         {
             let name = other.file_stem().and_then(|name| name.to_str());
@@ -82,10 +78,10 @@ impl ReplicaOwner {
 
     /// Returns the other group's file that forbids a promotion. Without certainty, it only forbids a new generation.
     pub fn conflict(&self, is_first_start: bool) -> Option<&Path> {
-        self.owner.as_deref().or(self
-            .possible_owner
-            .as_deref()
-            .filter(|_| is_first_start && !self.begun))
+        match &self.owner {
+            None if is_first_start && !self.begun => self.possible_owner.as_deref(),
+            owner => owner.as_deref(),
+        }
     }
 }
 

@@ -162,15 +162,21 @@ impl GroupDriver {
             ));
         }
 
-        let stale = data.copies.filter(|_| !data.counts).map(|set| {
+        let stale = if let Some(set) = data.copies
+            && !data.counts
+        {
             let names: Vec<&str> = self.names_in(set.insync).map(String::as_str).collect();
             let nodes = if names.is_empty() {
                 "a node that is no longer a candidate".into()
             } else {
                 names.join(" and ")
             };
-            format!("its replica is not in sync (the latest writes are on {nodes})")
-        });
+            Some(format!(
+                "its replica is not in sync (the latest writes are on {nodes})"
+            ))
+        } else {
+            None
+        };
 
         let local = match &state.fitness {
             Some((_, Some(problem))) => Some(problem.clone()),
@@ -321,11 +327,10 @@ impl GroupDriver {
         ReplicaRecord {
             node: me.name.clone(),
             holder: holder.and_then(|holder| self.names_in(NodeSet::only(holder)).next().cloned()),
-            epoch: status
-                .lease_term
-                .filter(|_| holds)
-                .map_or(status.epoch, |term| term.epoch)
-                .0,
+            epoch: match status.lease_term {
+                Some(term) if holds => term.epoch.0,
+                _ => status.epoch.0,
+            },
             quorum: status.quorum,
             generation: recorded.map(|set| format!("{:016x}", set.generation)),
             in_sync: self

@@ -147,7 +147,7 @@ impl GroupDriver {
             voters,
             state: self.legacy_state(config, &status, me),
             failed,
-            moved: moved.filter(|_| is_primary(condition)),
+            moved: if is_primary(condition) { moved } else { None },
             catching_up: self
                 .replicas
                 .catching_up()

@@ -283,8 +283,10 @@ impl Coverage {
 impl GroupDriver {
     /// Extends the lease term to these resources. Fails until that has been granted.
     pub fn cover(&mut self, resources: Vec<u64>) -> Result<(), &'static str> {
-        let term = self.lease_term.filter(|_| self.is_stable_primary());
-        let term = term.ok_or("this node is not the primary")?;
+        let term = match self.lease_term {
+            Some(term) if self.is_stable_primary() => term,
+            _ => return Err("this node is not the primary"),
+        };
         let resources = resources.into_iter().map(ResourceId).collect();
         if self.coverage.extend(&resources, &term, clock::now()) {
             Ok(())

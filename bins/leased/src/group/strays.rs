@@ -195,25 +195,20 @@ impl GroupDriver {
 
     /// Lists the units that are not active although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
-        let found = self
-            .strays
-            .found
-            .stopped
-            .iter()
-            .filter(|_| self.is_up_for(LATE));
         let epoch = self.lease_term.map(|term| term.value.epoch);
         let deferred = self
             .strays
             .deferred
             .as_ref()
             .filter(|(during, _)| Some(*during) == epoch);
-        let found = found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit)));
-        let found = found.filter(|unit| {
-            !self
-                .supervisor
-                .is_between_runs(unit, !self.config.addresses.is_empty())
-        });
-        let found: BTreeSet<&String> = found.chain(self.recovery.failed_units()).collect();
+        let has_addresses = !self.config.addresses.is_empty();
+        let mut found = BTreeSet::from_iter(self.recovery.failed_units());
+        if self.is_up_for(LATE) {
+            found.extend(self.strays.found.stopped.iter().filter(|unit| {
+                deferred.is_none_or(|(_, units)| !units.contains(*unit))
+                    && !self.supervisor.is_between_runs(unit, has_addresses)
+            }));
+        }
         found
             .into_iter()
             .cloned()

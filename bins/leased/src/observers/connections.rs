@@ -168,7 +168,11 @@ pub struct PeerConnections(BTreeSet<Connection>);
 
 impl PeerConnections {
     pub fn update(&mut self, range: ConnectionRange) {
-        let last = range.connections.last().filter(|_| !range.is_last);
+        let last = if range.is_last {
+            None
+        } else {
+            range.connections.last()
+        };
         let within = (
             range.after.map_or(Unbounded, Excluded),
             last.map_or(Unbounded, |last| Included(*last)),

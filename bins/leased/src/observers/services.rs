@@ -130,7 +130,11 @@ fn describe(properties: &Unit, before: &Service) -> Service {
         wants: properties.list(&["Wants"]),
         entered: instant(last.entered),
         left: instant(last.left),
-        reloaded: instant(changed).filter(|_| phase == Phase::Running && changed > last.entered),
+        reloaded: if phase == Phase::Running && changed > last.entered {
+            instant(changed)
+        } else {
+            None
+        },
         start_timeout: properties
             .duration("TimeoutStartUSec")
             .unwrap_or(if is_waited_for {

@@ -167,10 +167,8 @@ impl ScannedGroup {
         for service in &services {
             let listeners = listeners.as_ref()?;
             let mut cgroups = vec![service.cgroup.clone()];
-            if let Some(slice) = service
-                .cgroup
-                .parent()
-                .filter(|_| Some(service) == launcher)
+            if Some(service) == launcher
+                && let Some(slice) = service.cgroup.parent()
             {
                 cgroups.extend(
                     subdirectories(slice)

@@ -373,10 +373,16 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
         let evidence = StartEvidence {
             problem,
             expires: clock::now().plus(interval + RESPONSE_TIMEOUT),
-            delays_standby: awaited.filter(|_| is_booting).or(of_standby).cloned(),
-            delays_primary: awaited
-                .filter(|_| graph.blockers.contains_key(&group.target))
-                .cloned(),
+            delays_standby: if is_booting {
+                awaited.cloned()
+            } else {
+                of_standby.cloned()
+            },
+            delays_primary: if graph.blockers.contains_key(&group.target) {
+                awaited.cloned()
+            } else {
+                None
+            },
             is_booting,
         };
         if is_booting {

@@ -32,12 +32,11 @@ impl StopState {
     /// that job, so neither the stop commands nor the start commands would run. Before the first term, an active
     /// service is one that the cluster has yet to take over.
     pub fn reasons(&self, has_had_term: bool) -> Vec<Reason> {
-        let waiting = self
-            .active
-            .iter()
-            .filter(|_| has_had_term)
-            .map(|name| still_stopping(name));
-        self.problems.iter().cloned().chain(waiting).collect()
+        let mut reasons = Vec::from_iter(self.problems.iter().cloned());
+        if has_had_term {
+            reasons.extend(self.active.iter().map(|name| still_stopping(name)));
+        }
+        reasons
     }
 }
 

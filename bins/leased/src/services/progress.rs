@@ -155,16 +155,16 @@ impl Progress {
         let is_opening = (was_server || service.is_known_server)
             && !self.has_listened
             && self.previous.age < service.start_timeout;
+        let opening_since = if is_opening && self.dead_since.is_none() {
+            service.entered
+        } else {
+            None
+        };
         let others = [
             (Symptom::Died { was_server }, self.dead_since),
             (Symptom::Occupied, occupied),
             (Symptom::Computing, self.is_computing.then_some(now)),
-            (
-                Symptom::Starting(None),
-                service
-                    .entered
-                    .filter(|_| is_opening && self.dead_since.is_none()),
-            ),
+            (Symptom::Starting(None), opening_since),
         ];
         stalls.extend(
             others
@@ -228,20 +228,22 @@ impl Progress {
             && self.has_progressed(sample, |queue, earlier| {
                 queue.has_transferred(earlier, |it| it.written)
             });
-        let earlier = self.occupation.take().filter(|_| !has_answered);
-        let occupation = self
-            .occupation
-            .insert(earlier.unwrap_or_else(|| Occupation {
-                clients: open.iter().map(|id| (*id, now)).collect(),
-                since: now,
-                has_answered,
-            }));
+        if has_answered {
+            self.occupation = None;
+        }
+        let occupation = self.occupation.get_or_insert_with(|| Occupation {
+            clients: open.iter().map(|id| (*id, now)).collect(),
+            since: now,
+            has_answered,
+        });
 
-        for id in open.iter().filter(|_| now - occupation.since < BUSY_TIME) {
-            occupation
-                .clients
-                .entry(*id)
-                .or_insert(now + PATIENT_CLIENT);
+        if now - occupation.since < BUSY_TIME {
+            for id in &open {
+                occupation
+                    .clients
+                    .entry(*id)
+                    .or_insert(now + PATIENT_CLIENT);
+            }
         }
 
         let mut clients = open.iter().filter_map(|id| occupation.clients.get(id));
@@ -319,16 +321,16 @@ impl Progress {
                 continue;
             }
 
-            let mut wait = waits
-                .remove(port)
-                .filter(|_| !has_advanced)
-                .unwrap_or(Wait {
+            let mut wait = match waits.remove(port) {
+                Some(wait) if !has_advanced => wait,
+                _ => Wait {
                     since: earlier.map_or(now - sample.delay, |_| now),
                     first_length: queue.length,
                     last_work: None,
                     last_client: None,
                     is_from_transition: false,
-                });
+                },
+            };
             wait.is_from_transition |=
                 is_in_transition && now - wait.last_client.unwrap_or(wait.since) < ESTABLISHED_WAIT;
             if wait.since < now && !sample.is_suspended {

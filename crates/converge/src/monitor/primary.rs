@@ -62,7 +62,10 @@ impl Monitor {
         });
 
         let obstacle = check_volumes(round, &situation).err();
-        let admitted = decision.as_ref().ok().filter(|_| obstacle.is_none());
+        let admitted = match &decision {
+            Ok(parts) if obstacle.is_none() => Some(parts),
+            _ => None,
+        };
         let mut held_back = &situation.additions - admitted.unwrap_or(&Parts::new());
         // A removal does not wait, so neither does an address that replaces another.
         let addresses = Parts::from_iter(group.addresses.iter().map(Address::part));
