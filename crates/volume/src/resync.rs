@@ -11,8 +11,6 @@ use std::time::Duration;
 
 /// The maximum number of resync blocks in flight per peer.
 const RESYNC_DEPTH: usize = 8;
-/// The limit while applications are active, so that a request waits for at most one block.
-const RESYNC_DEPTH_BUSY: usize = 1;
 /// The maximum length of a resync request in blocks. A disk with few operations per second needs long ones.
 const RESYNC_BLOCKS_MAX: u64 = 8;
 /// A request covers at most this fraction of the streak before it, which limits what a wrong guess copies in vain.
@@ -21,6 +19,8 @@ const STREAK_PER_REQUEST: u64 = 32;
 const STREAK_MAX: u64 = STREAK_PER_REQUEST * RESYNC_BLOCKS_MAX * BLOCK;
 /// Applications count as active for this long after a request.
 const BUSY_FOR: Duration = Duration::from_millis(20);
+/// While applications are active, they have the disks to themselves during every other turn of this length.
+const TURN: Duration = Duration::from_millis(200);
 /// After a mismatch, only every nth block is compared before it is copied.
 const COMPARE_EVERY: u64 = 16;
 
@@ -38,8 +38,20 @@ impl Peer {
 
 impl Primary {
     /// Whether applications are using the volume, so that a resync or a verification should make way.
-    pub(crate) fn is_in_use(&self, now: Duration) -> bool {
+    fn is_in_use(&self, now: Duration) -> bool {
         now.saturating_sub(self.last_request_at) < BUSY_FOR && !self.is_throttled()
+    }
+
+    /// Returns how many requests a resync or a verification may have in flight, given its limit on an idle volume.
+    pub(crate) fn background_depth(&self, now: Duration, when_idle: usize) -> usize {
+        let is_applications_turn = (now.as_millis() / TURN.as_millis()).is_multiple_of(2);
+        if !self.is_in_use(now) {
+            when_idle
+        } else if self.serving && is_applications_turn {
+            0
+        } else {
+            1 // An application's request then waits for at most one block.
+        }
     }
 }
 
@@ -110,11 +122,7 @@ impl Volume {
 
         let copy = primary.next + 1;
         let is_in_use = primary.is_in_use(now);
-        let most = if is_in_use {
-            RESYNC_DEPTH_BUSY
-        } else {
-            RESYNC_DEPTH
-        };
+        let most = primary.background_depth(now, RESYNC_DEPTH);
 
         let Some(peer) = primary
             .peers

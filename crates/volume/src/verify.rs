@@ -14,7 +14,7 @@ use crate::volume::{PendingIo, Role, Volume};
 use hotspare_core::{NodeId, NodeSet};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of blocks in flight. While applications use the volume, it is one.
+/// The number of blocks in flight on an idle volume.
 const IN_FLIGHT_MAX: usize = 2;
 /// Verification stops after this many mismatches.
 const DIFFERENCES_MAX: usize = 1024;
@@ -72,11 +72,7 @@ impl Volume {
             let Role::Primary(primary) = &mut self.role else {
                 return;
             };
-            let most = if primary.is_in_use(self.now) {
-                1
-            } else {
-                IN_FLIGHT_MAX
-            };
+            let most = primary.background_depth(self.now, IN_FLIGHT_MAX);
             let Some(verify) = primary.verify.as_mut().filter(|_| !primary.sealed) else {
                 return;
             };

@@ -54,6 +54,23 @@ fn a_mismatch_is_reported_and_resynced() {
 }
 
 #[test]
+fn a_volume_that_is_in_use_is_verified_only_in_every_other_turn() {
+    let started_after = |millis| {
+        let mut harness = Harness::both();
+        harness.run(millis);
+        harness.stalled.insert(A);
+        harness.submit(write(1));
+        harness.input(A, Input::Verify);
+        let started = harness.copies[&A].verifying().unwrap().0;
+        harness.release(A);
+        harness.run(100);
+        assert_eq!(harness.copies[&A].verifying(), None, "it ends once idle");
+        started
+    };
+    assert_eq!([0, 200, 400, 600].map(started_after), [1, 0, 1, 0]);
+}
+
+#[test]
 fn a_block_is_not_hashed_during_a_write() {
     let mut harness = Harness::both();
     harness.stalled.insert(A);
