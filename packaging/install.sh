@@ -68,9 +68,11 @@ for component in $components; do
         for file in units/dbus-1/interfaces/*.xml; do
             install -D -m 644 "$file" "$dest$prefix/share/dbus-1/interfaces/$(basename "$file")"
         done
-        install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md
+        install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md SECURITY.md UPGRADING.md
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/guides" docs/guides/*.md
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/internals" docs/internals/*.md
+        # The two pages from the top of the source tree are now beside the others.
+        find "$dest$prefix/share/doc/hotspare" -name '*.md' -exec sed -i -E 's,\]\(docs/,](,g; s,\.\./(SECURITY|UPGRADING)\.md,\1.md,g' {} +
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/images" docs/images/*.svg
         install -D -m 644 units/catalog/hotspare.catalog "$lib/systemd/catalog/hotspare.catalog"
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" integrations/prometheus/*

@@ -6,16 +6,24 @@ use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const EMBEDDED_DIRS: [&str; 5] = ["units", "packaging", "integrations", "docs", "kdl-examples"];
+const EMBEDDED: [&str; 7] = [
+    "units",
+    "packaging",
+    "integrations",
+    "docs",
+    "kdl-examples",
+    "SECURITY.md",
+    "UPGRADING.md",
+];
 
 fn main() -> Result<()> {
     // Read at run time, because cargo reuses this script when the target directory serves another checkout.
     let manifest_dir = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR");
     let root = Path::new(&manifest_dir).join("../..").canonicalize()?;
     let mut files = Vec::new();
-    for dir in EMBEDDED_DIRS {
-        println!("cargo::rerun-if-changed={}", root.join(dir).display());
-        collect(&root.join(dir), &mut files)?;
+    for path in EMBEDDED.map(|name| root.join(name)) {
+        println!("cargo::rerun-if-changed={}", path.display());
+        collect(&path, &mut files)?;
     }
     files.sort();
     println!(

@@ -23,6 +23,8 @@ rustPlatform.buildRustPackage {
     fileset = lib.fileset.unions [
       ../../Cargo.toml
       ../../Cargo.lock
+      ../../SECURITY.md
+      ../../UPGRADING.md
       ../../bins
       ../../crates
       ../../docs
