@@ -33,6 +33,10 @@ for node in (alpha, beta):
 for node in (alpha, beta, witness):
     node.start()
 
+with subtest("the boot has no ordering cycle"):
+    # systemd reports a cycle of the boot before the journal runs.
+    t.assertNotIn("ordering cycle", alpha.succeed("systemd-analyze verify --man=no --generators=yes multi-user.target 2>&1"))
+
 with subtest("status names the job that the group needs"):
     wait_for_status(beta, "alpha.*waiting for the job of share.service")
     wait_for_status(beta, "action: .*systemctl status share.service", 5)
