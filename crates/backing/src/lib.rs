@@ -1,6 +1,7 @@
 //! The disk below a replica, with its metadata.
 
 pub mod backing;
+mod backlog;
 pub mod buffer;
 mod direct;
 pub mod external;

@@ -1,12 +1,14 @@
 //! Disk I/O with io_uring: one system call submits the reads, writes and flushes of a loop iteration.
 
 use crate::backing::Backing;
+use crate::backlog::{BULK_MIN, Backlog, Batch};
 use crate::buffer::{Buffer, Shared};
 use crate::job::Job;
 use hotspare_volume::WriteKind;
 use io_uring::squeue::Entry;
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{IoUring, opcode};
+use nix::libc::iovec;
 use std::collections::HashMap;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
@@ -22,16 +24,17 @@ struct InFlight {
 }
 
 impl InFlight {
-    fn length(&self) -> usize {
+    /// Returns the memory that the job reads or writes.
+    fn memory(&self) -> &[u8] {
         match (&self.job, &self.buffer) {
-            (_, Some(buffer)) => buffer.bytes().len(),
+            (_, Some(buffer)) => buffer.bytes(),
             (
                 Job::Write {
                     bytes: Some(bytes), ..
                 },
                 None,
-            ) => bytes.bytes().len(),
-            _ => 0,
+            ) => bytes.bytes(),
+            _ => &[],
         }
     }
 }
@@ -48,6 +51,9 @@ pub struct Ring {
     ring: IoUring,
     backing: Arc<Backing>,
     in_flight: HashMap<u64, InFlight>,
+    backlog: Backlog,
+    /// The bulk writes that the disk has, by their first job.
+    batches: HashMap<u64, (Batch, Vec<iovec>)>,
 }
 
 impl Ring {
@@ -56,6 +62,8 @@ impl Ring {
             ring: IoUring::new(ENTRIES)?,
             backing,
             in_flight: HashMap::new(),
+            backlog: Backlog::default(),
+            batches: HashMap::new(),
         })
     }
 
@@ -83,6 +91,11 @@ impl Ring {
                 durable,
                 bytes: Some(bytes),
             } if disk.is_aligned(*range) && disk.try_lock(*range) => {
+                if !durable && range.len >= BULK_MIN {
+                    self.backlog.add(id, *range);
+                    self.in_flight.insert(id, InFlight { job, buffer });
+                    return None;
+                }
                 let place = bytes.bytes().as_ptr();
                 let length = u32::try_from(bytes.bytes().len()).expect("segments are small");
                 let flags = if *durable { nix::libc::RWF_DSYNC } else { 0 };
@@ -105,6 +118,22 @@ impl Ring {
         None
     }
 
+    /// Queues adjacent writes as one request. The queue must have room.
+    fn push_batch(&mut self, batch: Batch) {
+        let parts = Vec::from_iter(batch.jobs.iter().map(|id| {
+            let memory = self.in_flight[id].memory();
+            iovec {
+                iov_base: memory.as_ptr().cast_mut().cast(),
+                iov_len: memory.len(),
+            }
+        }));
+        let file = Fd(self.backing.disk().file().as_raw_fd());
+        let count = u32::try_from(parts.len()).expect("batches are small");
+        let entry = opcode::Writev::new(file, parts.as_ptr(), count).offset(batch.range.at);
+        assert!(self.push(&entry.build().user_data(batch.jobs[0])));
+        self.batches.insert(batch.jobs[0], (batch, parts));
+    }
+
     /// Queues `entry`. Its buffer is on the heap, so moves do not affect it, and is kept until completion. Write
     /// buffers are immutable (R9), and read buffers have no other owner.
     #[allow(unsafe_code)]
@@ -118,6 +147,11 @@ impl Ring {
 
     /// Submits the queued jobs. Those that the kernel cannot accept now go with the next call.
     pub fn submit(&mut self) {
+        while !self.ring.submission().is_full()
+            && let Some(batch) = self.backlog.issue()
+        {
+            self.push_batch(batch);
+        }
         if self.ring.submission().is_empty() {
             return;
         }
@@ -130,28 +164,50 @@ impl Ring {
         }
     }
 
-    /// Collects completions.
+    /// Collects completions, and gives the disk the bulk writes for which they make room.
     pub fn collect_completions(&mut self, completions: &mut Vec<(u64, Outcome)>) {
-        for done in self.ring.completion() {
-            let Some(in_flight) = self.in_flight.remove(&done.user_data()) else {
-                continue;
+        let mut has_room = false;
+        loop {
+            let Some(done) = self.ring.completion().next() else {
+                break;
             };
-            in_flight
-                .job
-                .written()
-                .into_iter()
-                .for_each(|range| self.backing.disk().unlock(range));
-            let end = match usize::try_from(done.result()) {
-                // A transient kernel condition, not a disk error.
-                Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-done.result()) => {
-                    Outcome::Retry(in_flight.job)
-                }
-                Err(_) => Outcome::Done(Err(io::Error::from_raw_os_error(-done.result()))),
-                Ok(length) if length < in_flight.length() => Outcome::Retry(in_flight.job),
-                Ok(_) => Outcome::Done(Ok(in_flight.buffer.map(Arc::new))),
-            };
-            completions.push((done.user_data(), end));
+            let (id, result) = (done.user_data(), done.result());
+            if let Some((batch, parts)) = self.batches.remove(&id) {
+                let length = parts.iter().map(|part| part.iov_len).sum();
+                completions.extend(
+                    batch
+                        .jobs
+                        .iter()
+                        .filter_map(|id| self.finish(*id, result, length)),
+                );
+                self.backlog.complete(&batch);
+                has_room = true;
+            } else {
+                let length = self.in_flight.get(&id).map_or(0, |job| job.memory().len());
+                completions.extend(self.finish(id, result, length));
+            }
         }
+        if has_room {
+            self.submit();
+        }
+    }
+
+    /// Ends a job with the `result` of a request that should have transferred `expected` bytes.
+    fn finish(&mut self, id: u64, result: i32, expected: usize) -> Option<(u64, Outcome)> {
+        let InFlight { job, buffer } = self.in_flight.remove(&id)?;
+        if let Some(range) = job.written() {
+            self.backing.disk().unlock(range);
+        }
+        let end = match usize::try_from(result) {
+            // A transient kernel condition, not a disk error.
+            Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-result) => {
+                Outcome::Retry(job)
+            }
+            Err(_) => Outcome::Done(Err(io::Error::from_raw_os_error(-result))),
+            Ok(length) if length < expected => Outcome::Retry(job),
+            Ok(_) => Outcome::Done(Ok(buffer.map(Arc::new))),
+        };
+        Some((id, end))
     }
 }
 
@@ -167,6 +223,7 @@ impl Drop for Ring {
     fn drop(&mut self) {
         // Leak the buffers, because the kernel may still access them.
         std::mem::forget(std::mem::take(&mut self.in_flight));
+        std::mem::forget(std::mem::take(&mut self.batches));
     }
 }
 
@@ -239,6 +296,41 @@ mod tests {
                 panic!("{id} was not read")
             };
             assert!(buffer.bytes().iter().all(|byte| u64::from(*byte) == id));
+        }
+    }
+
+    #[test]
+    fn bulk_writes_read_back_and_a_small_write_does_not_wait_for_them() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(16 << 20).unwrap();
+        let backing = Backing::open(&internal_metadata(file.path())).unwrap();
+        let mut ring = Ring::new(Arc::new(backing)).unwrap();
+        let length = |id: u8| if id < 64 { 128 << 10 } else { 4096 };
+        for id in 0..=64 {
+            let range = Range {
+                at: u64::from(id) << 17,
+                len: length(id) as u64,
+            };
+            let bytes = Some(Arc::new(Buffer::from(vec![id; length(id)].as_slice())));
+            let job = Job::Write {
+                what: WriteKind::Data,
+                range,
+                durable: false,
+                bytes,
+            };
+            assert!(ring.enqueue(id.into(), job).is_none());
+        }
+        assert_eq!(ring.ring.submission().len(), 1);
+
+        let ends = completions(&mut ring, 65);
+        assert!(
+            ends.iter()
+                .all(|(_, end)| matches!(end, Outcome::Done(Ok(None))))
+        );
+        assert!(ring.in_flight.is_empty() && ring.batches.is_empty());
+        let written = std::fs::read(file.path()).unwrap();
+        for (id, part) in (0..=64).zip(written.chunks(128 << 10)) {
+            assert_eq!(part[..length(id)], vec![id; length(id)]);
         }
     }
 
