@@ -32,10 +32,15 @@ TAP_WITH_VNET_HEADER, CHECKSUM_AND_TSO = 0x5002, 0x7
 RELAY_MILLISECONDS = 0.05  # what a relay without a delay adds to a round trip
 
 
-def slow_down_flushes(node: Uml, milliseconds: float) -> None:
-    """Delays every flush from the next boot on. As on a SATA disk, other requests wait meanwhile, and FUA costs a flush."""
+def slow_down_flushes(node: Uml, milliseconds: float, limits: tuple[int, int] | None = None) -> None:
+    """Delays every flush from the next boot on. As on a SATA disk, other requests wait meanwhile, and FUA costs a flush.
+
+    `limits` are the bytes and the operations per second.
+    """
+    byte_ns, operation_ns = (1e9 / limit for limit in limits) if limits else (0, 0)
+    times = {"FLUSH_NS": round(milliseconds * 1e6), "BYTE_NS": byte_ns, "OPERATION_NS": round(operation_ns)}
     library = node.folder / "slow_flush.so"
-    sh("cc", "-shared", "-fPIC", f"-DFLUSH_NS={round(milliseconds * 1e6)}", "-o", str(library), str(SLOW_FLUSH))
+    sh("cc", "-shared", "-fPIC", *(f"-D{name}={value}" for name, value in times.items()), "-o", str(library), str(SLOW_FLUSH))
     node.environment.append(f"LD_PRELOAD={library}")
 
 
