@@ -1,4 +1,4 @@
-# A volume of 200 GiB next to DRBD 8.4, on disks with the limits of a cloud provider and a flush of 1 ms. Only the database that writes
+# pgbench on a volume and on DRBD 8.4, on disks with the limits of a cloud provider and a flush of 1 ms. Only the database that writes
 # its log with FUA gets the same guarantee from both; see bench-volume-latency.
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; }; unit "user.service"; outage-budget "22s"
@@ -7,8 +7,6 @@ from drbd_pair import IS_EMULATED, DrbdPair
 from machines.latency import flush_time, slow_down_flushes
 
 BYTES, OPERATIONS = 125 << 20, 3000
-WRITE = "--rw=randwrite --bs=4k --randrepeat=0 --norandommap"
-JOBS = {f"4 KiB random write across 200 GiB, depth {depth}": f"{WRITE} --iodepth={depth}" for depth in (1, 32)}
 DATABASES = {
     "pgbench on ext4, log written with FUA": "-c wal_sync_method=open_datasync -c debug_io_direct=wal",
     "pgbench on ext4, default settings, whose flushes DRBD completes locally": "",
@@ -17,7 +15,7 @@ DATABASES = {
 t.assertFalse(IS_EMULATED, "the limits need user-mode Linux; unset KERNEL")
 for node in (alpha, beta):
     slow_down_flushes(node, 0.9, (BYTES, OPERATIONS))
-pair = DrbdPair(alpha, beta, witness, sparse_gib=200)
+pair = DrbdPair(alpha, beta, witness)
 for node in (alpha, beta):
     node.wait_for_unit("multi-user.target", timeout=180)
 
@@ -29,5 +27,4 @@ t.assertAlmostEqual(plain, OPERATIONS, delta=OPERATIONS / 10)
 t.assertAlmostEqual(flush, 1, delta=0.3)
 
 pair.create()
-pair.compare_fio(JOBS)
 pair.compare_pgbench(DATABASES)

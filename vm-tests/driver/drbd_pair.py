@@ -42,14 +42,13 @@ def create_resource(primary: Virtual, secondary: Virtual) -> None:
 class DrbdPair:
     """The volume is on /dev/vdb and DRBD is on /dev/vdc. alpha is the primary of both."""
 
-    def __init__(self, alpha: Virtual, beta: Virtual, witness: Machine, sparse_gib: int = 0) -> None:
-        """Boots the machines with identical disks, so that the initial syncs have nothing to copy. `sparse_gib` enlarges them."""
+    def __init__(self, alpha: Virtual, beta: Virtual, witness: Machine) -> None:
+        """Boots the machines with identical, fully allocated disks, so that the initial syncs have nothing to copy."""
         self.alpha = alpha
         self.beta = beta
-        self.is_sparse = sparse_gib > 0
         data = os.urandom(1 << 20)
         for node in (alpha, beta):
-            node.data_mb = sparse_gib << 10 or MEGABYTES
+            node.data_mb = MEGABYTES
             for disk in node.disks[1:]:
                 with disk.open("wb") as file:
                     file.seek(len(data))  # the first and the last MiB stay blank for signatures and metadata
@@ -66,8 +65,6 @@ class DrbdPair:
         create_copies(alpha, beta)
         create_resource(alpha, beta)
         alpha.wait_for_unit("cluster-up.service", timeout=180)
-        if self.is_sparse:
-            alpha.succeed(f"blkdiscard -f {VOLUME}", timeout=400)  # the sync then need not read the disks
         wait_equal(alpha, beta, timeout=400)
         self.driver = alpha.succeed(f"readlink -f {VOLUME}").strip().removeprefix("/dev/").rstrip("0123456789").replace("ublkb", "ublk")
         self.devices = {f"volume ({self.driver})": VOLUME, "DRBD": DRBD}
@@ -102,7 +99,7 @@ class DrbdPair:
 
     def _create_database(self, device: str) -> None:
         directory = _mount_point(device)
-        self.alpha.succeed(f"mkfs.ext4 -qF -E nodiscard,lazy_itable_init=0,lazy_journal_init=0 {device} {f'{MEGABYTES}M' if self.is_sparse else ''}", timeout=300)
+        self.alpha.succeed(f"mkfs.ext4 -qF -E nodiscard,lazy_itable_init=0,lazy_journal_init=0 {device}", timeout=300)
         self.alpha.succeed(f"mount -m {device} {directory}; chown postgres {directory}")
         self._postgres(device, "initdb --no-sync")
 
