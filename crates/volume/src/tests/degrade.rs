@@ -117,7 +117,7 @@ fn matching_blocks_are_skipped_and_mismatches_reduce_comparisons() {
 fn a_removed_replica_rejoins_after_resync_and_flush() {
     let mut harness = Harness::both();
     harness.disconnect();
-    harness.run(2200);
+    harness.run(2400); // until a turn in which a busy volume is resynced
     harness.sets(1, &[A], &[A]);
     harness.submit(write(1));
     harness.submit(Request {
