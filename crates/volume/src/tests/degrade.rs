@@ -170,6 +170,19 @@ fn a_removed_replica_rejoins_after_resync_and_flush() {
 }
 
 #[test]
+fn a_resync_rests_during_the_applications_turn_and_continues_once_they_are_idle() {
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.run(2200);
+    harness.sets(1, &[A], &[A]);
+    harness.submit(write(1));
+    harness.connect();
+    assert!(!harness.copies[&A].is_joined(B));
+    harness.run(100);
+    assert!(harness.copies[&A].is_joined(B));
+}
+
+#[test]
 fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
     let mut harness = Harness::both();
     harness.disconnect();
