@@ -16,6 +16,7 @@ use hotspare_operations::{
     storage_maintenance, voters,
 };
 use hotspare_os::prelude::*;
+use hotspare_remote::Ssh;
 use hotspare_status::{metrics, notify, views};
 use hotspare_ui::args::{Args, Command, Explain, VolumeCommand, WhatIf};
 use hotspare_unit_jobs::keep;
@@ -79,19 +80,19 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
             ..Default::default()
         }),
         Command::Config(command) => commands::config::run(command),
-        Command::RotateKey { nodes, yes } => rotate_key::rotate(nodes, yes),
+        Command::RotateKey { nodes, yes } => rotate_key::rotate(&Ssh, nodes, yes),
         Command::Voters { nodes, .. } if nodes.is_empty() => voters::show(),
         Command::Voters {
             nodes,
             confirmation,
-        } => voters::change(&nodes, confirmation),
-        Command::AddNode { node, yes } => members::add(&node, yes),
-        Command::RemoveNode { node, yes } => members::remove(&node, yes),
+        } => voters::change(&Ssh, &nodes, confirmation),
+        Command::AddNode { node, yes } => members::add(&Ssh, &node, yes),
+        Command::RemoveNode { node, yes } => members::remove(&Ssh, &node, yes),
         Command::ReplaceNode {
             node,
             copy_from,
             yes,
-        } => members::replace(&node, copy_from.as_deref(), yes),
+        } => members::replace(&Ssh, &node, copy_from.as_deref(), yes),
         Command::Dissolve { yes } => members::dissolve(yes),
         Command::Install { remove } => install::install(files, remove),
         Command::Node { fault } if !fault.is_empty() => hotspare_drill::inject::run(&fault),

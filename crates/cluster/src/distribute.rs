@@ -10,7 +10,7 @@ use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
-use hotspare_remote::{Node, NodeRequest, PendingCall, RemoteError, call, hold, login};
+use hotspare_remote::{Hosts, NodeRequest, PendingCall, RemoteError, login};
 use hotspare_ui::detail;
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
@@ -38,6 +38,7 @@ pub struct Rollout {
     /// The subject and the text of a note that the nodes store before they change.
     pub note: Option<(String, String)>,
     locks: Vec<PendingCall>,
+    pub hosts: &'static dyn Hosts,
 }
 
 impl Drop for Rollout {
@@ -47,8 +48,8 @@ impl Drop for Rollout {
 }
 
 /// Returns a node's configuration state. An earlier release reports only its active configuration.
-pub fn read_state(name: &str) -> Result<ConfigState, RemoteError> {
-    let node = Node::ssh(name);
+pub fn read_state(hosts: &'static dyn Hosts, name: &str) -> Result<ConfigState, RemoteError> {
+    let node = hosts.node(name);
     match node.config_state() {
         Err(error) if error.exit == Exit::Usage => Ok(ConfigState {
             active: node.active_text()?,
@@ -73,7 +74,7 @@ pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState> {
 
 impl Rollout {
     /// Locks the nodes of `config` and reads their state.
-    pub fn begin(config: &Config) -> Result<Rollout> {
+    pub fn begin(hosts: &'static dyn Hosts, config: &Config) -> Result<Rollout> {
         login::register(config);
         let mut names: Vec<&String> = config.active_nodes().map(|node| &node.name).collect();
         names.sort(); // With one locking order, one of two simultaneous changes succeeds.
@@ -82,7 +83,10 @@ impl Rollout {
         let mut unreachable = Vec::new();
         let mut locks = Vec::new();
         for name in names {
-            match hold(name, &NodeRequest::Lock).and_then(|lock| Ok((lock, read_state(name)?))) {
+            match hosts
+                .hold(name, &NodeRequest::Lock)
+                .and_then(|lock| Ok((lock, read_state(hosts, name)?)))
+            {
                 Ok((lock, state)) => {
                     locks.extend(lock);
                     states.insert(name.clone(), state);
@@ -107,6 +111,7 @@ impl Rollout {
             unreachable,
             note: None,
             locks,
+            hosts,
         })
     }
 
@@ -124,8 +129,8 @@ impl Rollout {
                     .nodes
                     .iter()
                     .map(|(name, _)| name)
-                    .filter(|name| login::is_local(name) == is_local);
-                crate::unfinished::note(nodes, subject, is_unfinished.then_some(text))
+                    .filter(|name| self.hosts.is_local(name) == is_local);
+                crate::unfinished::note(self.hosts, nodes, subject, is_unfinished.then_some(text))
             };
             if note(is_unfinished) {
                 note(!is_unfinished);
@@ -137,7 +142,7 @@ impl Rollout {
     pub fn local(&self) -> Option<&ConfigState> {
         self.nodes
             .iter()
-            .find(|(name, _)| login::is_local(name))
+            .find(|(name, _)| self.hosts.is_local(name))
             .map(|(_, state)| state)
     }
 
@@ -179,14 +184,16 @@ impl Rollout {
         let mut refusals = Vec::new();
         let mut problems = Vec::new();
         for (name, state) in self.targets(text, options) {
-            let predicted = call(name, &NodeRequest::Predict { text: text.into() });
+            let predicted = self
+                .hosts
+                .call(name, &NodeRequest::Predict { text: text.into() });
             refusals.extend(
                 predicted
                     .err()
                     .map(|error| format!("{name}: {}", error.reason)),
             );
             problems.extend(
-                new_problems(name, &state.active, text)
+                new_problems(self.hosts, name, &state.active, text)
                     .iter()
                     .map(|line| format!("{name}: {line}")),
             );
@@ -194,6 +201,7 @@ impl Rollout {
         ensure_no_problems(&refusals)?;
 
         let ports = PortTest::run(
+            self.hosts,
             &config,
             &self
                 .nodes
@@ -233,21 +241,21 @@ impl Rollout {
         }
 
         self.set_unfinished(true);
-        ports.open(&config, text)?;
-        let targets = in_safe_order(&config, targets);
+        ports.open(self.hosts, &config, text)?;
+        let targets = in_safe_order(self.hosts, &config, targets);
         for (done, (name, _)) in targets.iter().enumerate() {
-            let result = call(
+            let result = self.hosts.call(
                 name,
                 &NodeRequest::Install {
                     text: text.into(),
                     open: ports.has_skipped(name),
                 },
             );
-            if let Err(error) = result.and_then(|_| call(name, &NodeRequest::Apply)) {
+            if let Err(error) = result.and_then(|_| self.hosts.call(name, &NodeRequest::Apply)) {
                 if options.is_step {
                     return Err(error.into());
                 }
-                let rollback = roll_back(&targets[..=done]);
+                let rollback = roll_back(self.hosts, &targets[..=done]);
                 fail!(No, "{name}: {}; {rollback}", error.reason);
             }
             if detail::is_shown() {
@@ -285,7 +293,7 @@ impl Rollout {
 
         let is_running = |name: &String| {
             self.nodes.iter().any(|(reached, _)| reached == name)
-                && match Node::ssh(name).voter_status() {
+                && match self.hosts.node(name).voter_status() {
                     Ok(status) => status.is_some(),
                     Err(error) => error.exit == Exit::Usage, // An earlier release cannot report it.
                 }
@@ -296,10 +304,12 @@ impl Rollout {
                  {name} back first, or keep the units and addresses in their group."
             )
         };
-        absent_voters(config, is_running, uses_disk)
-            .into_iter()
-            .map(problem)
-            .collect()
+        absent_voters(config, is_running, |node, disk| {
+            uses_disk(self.hosts, node, disk)
+        })
+        .into_iter()
+        .map(problem)
+        .collect()
     }
 
     /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes.
@@ -310,7 +320,7 @@ impl Rollout {
             .iter()
             .filter(|(_, state)| state.active != text && !options.dry_run);
         if let Some((name, state)) =
-            changed.max_by_key(|(name, state)| (state.number(), login::is_local(name)))
+            changed.max_by_key(|(name, state)| (state.number(), self.hosts.is_local(name)))
         {
             let hint = match state.number() {
                 Some(number) => {
@@ -346,7 +356,7 @@ impl Rollout {
             .iter()
             .filter(|(_, state)| state.number() != Some(number) || state.active != text)
         {
-            let _ = call(
+            let _ = self.hosts.call(
                 name,
                 &NodeRequest::Record {
                     number,
@@ -403,14 +413,14 @@ fn absent_voters(
 }
 
 /// Returns whether `node` reports that it can use the vote of the quorum disk `disk`.
-fn uses_disk(node: &str, disk: &str) -> bool {
-    let reply = Node::ssh(node).voter_status();
+fn uses_disk(hosts: &'static dyn Hosts, node: &str, disk: &str) -> bool {
+    let reply = hosts.node(node).voter_status();
     matches!(reply, Ok(Some(status)) if status.quorum_disk_problem(disk).is_none())
 }
 
 /// Runs the checks of `hotspare setup` on a node. Problems that it already has do not block an unrelated change.
-fn new_problems(name: &str, before: &str, after: &str) -> Vec<String> {
-    let check = |text| problems_on(name, text);
+fn new_problems(hosts: &'static dyn Hosts, name: &str, before: &str, after: &str) -> Vec<String> {
+    let check = |text| problems_on(hosts, name, text);
     let mut problems = if before == after {
         Vec::new()
     } else {
@@ -424,8 +434,9 @@ fn new_problems(name: &str, before: &str, after: &str) -> Vec<String> {
 }
 
 /// Lists the problems that the configuration `text` would have on a node. A failed request is one of them.
-pub fn problems_on(name: &str, text: &str) -> Vec<String> {
-    Node::ssh(name)
+pub fn problems_on(hosts: &'static dyn Hosts, name: &str, text: &str) -> Vec<String> {
+    hosts
+        .node(name)
         .check(text)
         .unwrap_or_else(|error| vec![error.reason])
 }
@@ -456,6 +467,7 @@ fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {
 /// Orders the nodes so that a new key never costs quorum. Its node goes first, and the primaries next, so that they
 /// reach it again before another voter restarts. The same holds for a restored vote, which the primaries need at once.
 fn in_safe_order<'a>(
+    hosts: &'static dyn Hosts,
     config: &Config,
     mut nodes: Vec<&'a (String, ConfigState)>,
 ) -> Vec<&'a (String, ConfigState)> {
@@ -470,7 +482,8 @@ fn in_safe_order<'a>(
         nodes.sort_by_cached_key(|node| {
             (
                 !goes_first(node),
-                Node::ssh(&node.0)
+                hosts
+                    .node(&node.0)
                     .primary_groups()
                     .unwrap_or_default()
                     .is_empty(),
@@ -481,11 +494,11 @@ fn in_safe_order<'a>(
 }
 
 /// Restores the previous configuration, so that all nodes agree again, and then any edit. Returns a summary.
-fn roll_back(done: &[&(String, ConfigState)]) -> String {
+fn roll_back(hosts: &'static dyn Hosts, done: &[&(String, ConfigState)]) -> String {
     let mut failures = Vec::new();
     for (name, state) in done.iter().filter(|(_, state)| !state.active.is_empty()) {
         let install = |text: &String| {
-            call(
+            hosts.call(
                 name,
                 &NodeRequest::Install {
                     text: text.clone(),
@@ -493,7 +506,7 @@ fn roll_back(done: &[&(String, ConfigState)]) -> String {
                 },
             )
         };
-        let result = install(&state.active).and_then(|_| call(name, &NodeRequest::Apply));
+        let result = install(&state.active).and_then(|_| hosts.call(name, &NodeRequest::Apply));
         failures.extend(
             result
                 .err()

@@ -4,7 +4,7 @@ use hotspare_config::{Config, Link, Node};
 use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_protocol::ports::Probe;
-use hotspare_remote::{Facts, NodeReply, NodeRequest, call, hold, login};
+use hotspare_remote::{Facts, Hosts, NodeReply, NodeRequest, login};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
@@ -79,7 +79,7 @@ fn requirements<'a>(config: &'a Config, nodes: &BTreeSet<String>) -> Vec<Require
 
 impl PortTest {
     /// Tests the ports between `nodes`.
-    pub fn run(config: &Config, nodes: &[String]) -> PortTest {
+    pub fn run(hosts: &'static dyn Hosts, config: &Config, nodes: &[String]) -> PortTest {
         let token = RandomState::new().hash_one(());
         let mut listeners = BTreeMap::new();
         let mut skipped = Vec::new();
@@ -89,7 +89,7 @@ impl PortTest {
                 token,
                 tcp_ports: volumes.map(|volume| volume.port).collect(),
             };
-            match hold(name, &request) {
+            match hosts.hold(name, &request) {
                 Ok(Some(listener)) => listeners.extend([(name.clone(), listener)]),
                 Ok(None) => skipped.push((name.clone(), "it runs an earlier release".into())),
                 Err(error) => skipped.push((name.clone(), error.reason)),
@@ -108,7 +108,7 @@ impl PortTest {
             let probes: Vec<Probe> = own.flat_map(|it| it.probes.clone()).collect();
             if !probes.is_empty()
                 && let Ok(NodeReply::Probes { arrived, .. }) =
-                    call(name, &NodeRequest::SendProbes { token, probes })
+                    hosts.call(name, &NodeRequest::SendProbes { token, probes })
             {
                 passed.extend(arrived);
             }
@@ -189,14 +189,18 @@ impl PortTest {
     }
 
     /// Opens the firewalls that block a port, and repeats the test.
-    pub fn open(&self, config: &Config, text: &str) -> Result {
+    pub fn open(&self, hosts: &'static dyn Hosts, config: &Config, text: &str) -> Result {
         if self.firewalls.is_empty() {
             return Ok(());
         }
         for node in self.firewalls.keys() {
-            call(node, &NodeRequest::OpenPorts { text: text.into() })?;
+            hosts.call(node, &NodeRequest::OpenPorts { text: text.into() })?;
         }
-        let mut again = PortTest::run(config, &self.tested.iter().cloned().collect::<Vec<_>>());
+        let mut again = PortTest::run(
+            hosts,
+            config,
+            &self.tested.iter().cloned().collect::<Vec<_>>(),
+        );
         again.firewalls.clear();
         again
             .warnings

@@ -8,7 +8,7 @@ use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{edited, parse};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
-use hotspare_remote::Node;
+use hotspare_remote::Hosts;
 use kdl::{KdlDocument, KdlNode};
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ pub fn add_to_list(document: &mut KdlDocument, list: &str, name: &str) {
 }
 
 /// Waits until the voter of `name` has caught up under the configuration `text`, and makes its vote count.
-pub fn restore_vote(text: &str, name: &str) -> Result<Exit> {
+pub fn restore_vote(hosts: &'static dyn Hosts, text: &str, name: &str) -> Result<Exit> {
     let retry = |why: &str| {
         failure!(
             TempFail,
@@ -51,7 +51,7 @@ pub fn restore_vote(text: &str, name: &str) -> Result<Exit> {
     };
 
     let next = edited(text, |document| add_to_list(document, "votes", name))?;
-    let rollout = Rollout::begin(&parse(&next)?)?;
+    let rollout = Rollout::begin(hosts, &parse(&next)?)?;
     // Only lists that differ by one voter are compatible, so no node may miss a step.
     if let Some(node) = rollout.unreachable.first() {
         return Err(retry(&format!("{node} is unreachable")));
@@ -64,7 +64,7 @@ pub fn restore_vote(text: &str, name: &str) -> Result<Exit> {
     let join_obstacle = || -> Result<_> {
         Ok(obstacle(
             ChangeStage::Prepare,
-            Node::ssh(name).voter_status()?.as_ref(),
+            hosts.node(name).voter_status()?.as_ref(),
         ))
     };
     let last = wait::poll(JOIN_TIMEOUT, 1000, join_obstacle, |result| {

@@ -5,6 +5,7 @@ use hotspare_daemon::{identity, shell_quote};
 use hotspare_ipc::unfinished;
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::HostAction;
+use hotspare_remote::{Hosts, Ssh};
 
 /// Describes this process's command, and how to continue or reverse it.
 pub fn describe(way_back: &str) -> String {
@@ -25,6 +26,7 @@ pub fn describe(way_back: &str) -> String {
 /// Stores or removes a note. Earlier releases, and shared and standalone witnesses, refuse to keep one.
 /// Returns whether all nodes have answered.
 pub fn note<'a>(
+    hosts: &'static dyn Hosts,
     nodes: impl IntoIterator<Item = &'a String>,
     subject: &str,
     text: Option<&str>,
@@ -36,7 +38,7 @@ pub fn note<'a>(
     .into();
     let mut is_complete = true;
     for node in nodes {
-        if let Err(error) = hotspare_remote::call(node, &request)
+        if let Err(error) = hosts.call(node, &request)
             && !matches!(error.exit, Exit::Usage | Exit::No)
         {
             say_error!(
@@ -53,7 +55,12 @@ pub fn note<'a>(
 pub fn dismiss() -> Result<Exit> {
     let config = hotspare_node::edit::load()?;
     for subject in unfinished::subjects() {
-        note(config.active_nodes().map(|node| &node.name), &subject, None);
+        note(
+            &Ssh,
+            config.active_nodes().map(|node| &node.name),
+            &subject,
+            None,
+        );
     }
     Ok(Exit::Done)
 }

@@ -4,6 +4,7 @@
 //! request that at most one node is active and that it has all acknowledged writes.
 
 mod faults;
+mod member_model;
 mod members;
 mod model;
 

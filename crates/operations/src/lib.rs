@@ -8,8 +8,6 @@ pub mod force;
 #[cfg(test)]
 mod interruption_tests;
 mod legacy;
-#[cfg_attr(test, path = "interruption_tests/member_model.rs")]
-mod local_files;
 pub mod maintenance;
 pub mod members;
 pub mod pause;

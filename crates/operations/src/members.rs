@@ -6,7 +6,6 @@ mod rebuild;
 
 pub use dissolve::dissolve;
 
-use crate::local_files::{file_text, has_note, load};
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::{Line, group_blocks, parse_document, parse_line, quoted_list};
 use hotspare_cluster::network::{find_links, ssh_address};
@@ -21,7 +20,7 @@ use hotspare_node::edit::{
 use hotspare_os::prelude::*;
 use hotspare_protocol::interface_for;
 use hotspare_protocol::recipient::wrong_machine;
-use hotspare_remote::{Facts, Node, NodeRequest, call, identify, witness_facts};
+use hotspare_remote::{Facts, Hosts, NodeRequest, witness_facts};
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::{confirm, explain_undo};
 use kdl::{KdlDocument, KdlNode};
@@ -29,30 +28,36 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Parses the configuration file for editing.
-fn load_document() -> Result<KdlDocument> {
-    parse_document(&file_text()?)
+fn load_document(hosts: &'static dyn Hosts) -> Result<KdlDocument> {
+    parse_document(&hosts.file_text()?)
 }
 
 fn subject(name: &str) -> String {
     format!("{name}.node")
 }
 
-fn is_unfinished(name: &str) -> bool {
-    has_note(&subject(name))
+fn is_unfinished(hosts: &'static dyn Hosts, name: &str) -> bool {
+    hosts.has_note(&subject(name))
 }
 
 /// Locks the nodes for a change of the member `name`.
-fn begin(name: &str, text: &str, way_back: &str) -> Result<Rollout> {
-    let mut rollout = Rollout::begin(&hotspare_node::edit::parse(text)?)?;
+fn begin(hosts: &'static dyn Hosts, name: &str, text: &str, way_back: &str) -> Result<Rollout> {
+    let mut rollout = Rollout::begin(hosts, &hotspare_node::edit::parse(text)?)?;
     rollout.ensure_current(text)?;
     rollout.note = Some((subject(name), unfinished::describe(way_back)));
     Ok(rollout)
 }
 
 /// Applies `document` on all nodes. The change stays unfinished.
-fn distribute(name: &str, document: &KdlDocument, way_back: &str, yes: bool) -> Result<Rollout> {
+fn distribute(
+    hosts: &'static dyn Hosts,
+    name: &str,
+    document: &KdlDocument,
+    way_back: &str,
+    yes: bool,
+) -> Result<Rollout> {
     let text = &document.to_string();
-    let mut rollout = begin(name, text, way_back)?;
+    let mut rollout = begin(hosts, name, text, way_back)?;
     rollout.apply(
         text,
         RolloutOptions {
@@ -65,8 +70,8 @@ fn distribute(name: &str, document: &KdlDocument, way_back: &str, yes: bool) -> 
     Ok(rollout)
 }
 
-fn start_node(name: &str) -> Result {
-    call(name, &NodeRequest::Start)?;
+fn start_node(hosts: &'static dyn Hosts, name: &str) -> Result {
+    hosts.call(name, &NodeRequest::Start)?;
     say!("{name} has joined the cluster; `hotspare status` shows when it is ready");
     Ok(())
 }
@@ -87,29 +92,33 @@ fn required_units(config: &Config) -> Vec<String> {
 }
 
 /// Connects to the machine at `destination`, and returns its node name and facts.
-fn inspect(config: &Config, destination: &str) -> Result<(String, Facts)> {
+fn inspect(
+    hosts: &'static dyn Hosts,
+    config: &Config,
+    destination: &str,
+) -> Result<(String, Facts)> {
     let request = NodeRequest::Facts {
         units: required_units(config),
         addresses: Vec::new(),
         port: config.port,
     };
-    let (name, mut facts) = identify(destination, &request)?;
+    let (name, mut facts) = hosts.identify(destination, &request)?;
     if config.node(&name).is_some() && config.groups_of(&name).next().is_none() {
-        facts = witness_facts(&name, facts, &request)?;
+        facts = witness_facts(hosts, &name, facts, &request)?;
     }
     Ok((name, facts))
 }
 
 /// Adds a node as a candidate of every group.
-pub fn add(destination: &str, yes: bool) -> Result<Exit> {
-    let config = load()?;
+pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Exit> {
+    let config = hosts.load()?;
     let name = destination;
     let added = config
         .nodes
         .iter()
         .find(|node| node.name == name || node.ssh.as_deref() == Some(name));
-    if let Some(node) = added.filter(|node| is_unfinished(&node.name)) {
-        return join(&node.name, &load_document()?, yes);
+    if let Some(node) = added.filter(|node| is_unfinished(hosts, &node.name)) {
+        return join(hosts, &node.name, &load_document(hosts)?, yes);
     }
     if config.node(name).is_some() {
         fail!(
@@ -133,7 +142,7 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit> {
     }
 
     let units = required_units(&config);
-    let (name, facts) = inspect(&config, destination)?;
+    let (name, facts) = inspect(hosts, &config, destination)?;
     let name = name.as_str();
     if config.node(name).is_some() {
         fail!(
@@ -161,11 +170,11 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit> {
             help = "Add it to {PATH} manually."
         )
     })?;
-    let mut document = load_document()?;
+    let mut document = load_document(hosts)?;
     insert_node(
         &mut document,
         name,
-        &Node::ssh(name).key()?,
+        &hosts.node(name).key()?,
         &links,
         &config,
     );
@@ -174,13 +183,13 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit> {
         set_node_property(&mut document, name, "ssh", destination);
     }
 
-    join(name, &document, yes)
+    join(hosts, name, &document, yes)
 }
 
-fn join(name: &str, document: &KdlDocument, yes: bool) -> Result<Exit> {
+fn join(hosts: &'static dyn Hosts, name: &str, document: &KdlDocument, yes: bool) -> Result<Exit> {
     let way_back = format!("To undo this, run: hotspare remove-node {name}");
-    let rollout = distribute(name, document, &way_back, yes)?;
-    start_node(name)?;
+    let rollout = distribute(hosts, name, document, &way_back, yes)?;
+    start_node(hosts, name)?;
     rollout.set_unfinished(false);
     Ok(Exit::Done)
 }
@@ -238,11 +247,15 @@ fn candidate_lists(document: &mut KdlDocument) -> impl Iterator<Item = &mut KdlN
         .filter(|line| line.is("candidates"))
 }
 
-pub fn remove(name: &str, yes: bool) -> Result<Exit> {
-    let config = load()?;
+pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> {
+    let config = hosts.load()?;
     if config.node(name).is_none() {
-        ensure!(is_unfinished(name), Usage, "the cluster has no node {name}");
-        distribute(name, &load_document()?, "", yes)?.set_unfinished(false);
+        ensure!(
+            is_unfinished(hosts, name),
+            Usage,
+            "the cluster has no node {name}"
+        );
+        distribute(hosts, name, &load_document(hosts)?, "", yes)?.set_unfinished(false);
         return Ok(Exit::Done);
     }
     if config.runs_voter(name) {
@@ -260,7 +273,7 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         fail!(Usage, "cannot remove {name}: {reason}");
     }
 
-    let mut document = load_document()?;
+    let mut document = load_document(hosts)?;
     delete_node(&mut document, name)?;
     let text = document.to_string();
     let destination = config
@@ -278,7 +291,7 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
             config.cluster
         ))?;
     }
-    checks::ensure_data_remains(&config, name)?;
+    checks::ensure_data_remains(hosts, &config, name)?;
 
     // Leaving cannot be rolled back, so the other nodes are locked and accept the change first.
     let options = RolloutOptions {
@@ -286,6 +299,7 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         ..Default::default()
     };
     let rollout = begin(
+        hosts,
         name,
         &text,
         &format!("Repeat it on a node other than {name}. {way_back}"),
@@ -293,7 +307,7 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
     rollout.check(&text, options)?;
 
     rollout.set_unfinished(true);
-    match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
+    match hosts.call(name, &NodeRequest::Leave { keep: Vec::new() }) {
         Err(error) if error.unreachable => {
             say_error!(
                 "hotspare: warning: {name} is unreachable; keep it powered off or uninstall hotspare there"
@@ -345,8 +359,13 @@ fn delete_node(document: &mut KdlDocument, name: &str) -> Result {
 }
 
 /// Replaces a node with a new machine of the same name.
-pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<Exit> {
-    let config = load()?;
+pub fn replace(
+    hosts: &'static dyn Hosts,
+    destination: &str,
+    copy_from: Option<&str>,
+    yes: bool,
+) -> Result<Exit> {
+    let config = hosts.load()?;
     let unknown = |name: &str| {
         failure!(
             Usage,
@@ -354,7 +373,7 @@ pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<
             help = "To add it, run: hotspare add-node {destination}"
         )
     };
-    let (name, facts) = inspect(&config, destination).map_err(|failure| {
+    let (name, facts) = inspect(hosts, &config, destination).map_err(|failure| {
         if config.node(destination).is_some() || destination.contains(['@', '.', ':']) {
             failure
         } else {
@@ -367,7 +386,7 @@ pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<
         return Err(Failure::new(Exit::No, wrong_machine(destination, name)));
     }
 
-    let mut document = load_document()?;
+    let mut document = load_document(hosts)?;
     if destination != name {
         set_node_property(&mut document, name, "ssh", destination);
     }
@@ -395,9 +414,9 @@ pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<
     if !has_joined {
         checks::ensure_other_voter(&config, name)?;
         checks::ensure_no_former_state(&config, old, &facts)?;
-        checks::ensure_voters_have_joined(&config, name)?;
-        checks::ensure_no_lease(&config, name)?;
-        checks::check_fences(&config, old, &document.to_string(), facts.runs)?;
+        checks::ensure_voters_have_joined(hosts, &config, name)?;
+        checks::ensure_no_lease(hosts, &config, name)?;
+        checks::check_fences(hosts, &config, old, &document.to_string(), facts.runs)?;
         for warning in config
             .groups
             .iter()
@@ -409,7 +428,7 @@ pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<
 
     set_keys(
         &mut document,
-        &BTreeMap::from([(name.to_owned(), Node::ssh(name).key()?)]),
+        &BTreeMap::from([(name.to_owned(), hosts.node(name).key()?)]),
     );
     if config.is_lost(name) {
         readmission::add_to_list(&mut document, "back", name);
@@ -428,7 +447,7 @@ pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<
         .approve(&rebuild.summary)?;
         rebuild.prepare()?;
     }
-    let rollout = distribute(name, &document, way_back, yes || rebuild.is_some())?;
+    let rollout = distribute(hosts, name, &document, way_back, yes || rebuild.is_some())?;
     for line in config
         .groups
         .iter()
@@ -439,11 +458,11 @@ pub fn replace(destination: &str, copy_from: Option<&str>, yes: bool) -> Result<
     }
 
     if !facts.runs {
-        checks::wait_for_leases(&config, name)?;
+        checks::wait_for_leases(hosts, &config, name)?;
     }
-    start_node(name)?;
+    start_node(hosts, name)?;
     if readmission::lacks_vote(&config, name) {
-        readmission::restore_vote(text, name)?;
+        readmission::restore_vote(hosts, text, name)?;
     }
     rebuild.iter().try_for_each(|it| it.finish(text))?;
     rollout.set_unfinished(false);

@@ -1,6 +1,5 @@
 //! `hotspare rotate-key`: replace the keys of nodes, one at a time, without losing quorum.
 
-use crate::local_files::{file_text, has_note, load};
 use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest};
 use hotspare_cluster::lines::parse_document;
 use hotspare_cluster::{refuse, unfinished};
@@ -11,7 +10,7 @@ use hotspare_ipc::{NodeStatus, Role};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
-use hotspare_remote::{Node, NodeRequest};
+use hotspare_remote::{Hosts, NodeRequest};
 use hotspare_ui::prompt::{confirm, explain_undo};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,8 +19,8 @@ const SUBJECT: &str = "key.cluster";
 /// How long the cluster may take to regain full redundancy after each step.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit> {
-    let config = load()?;
+pub fn rotate(hosts: &'static dyn Hosts, names: Vec<String>, yes: bool) -> Result<Exit> {
+    let config = hosts.load()?;
     if let Some(name) = names.iter().find(|name| config.node(name).is_none()) {
         fail!(Usage, "the cluster has no node {name}");
     }
@@ -32,16 +31,16 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit> {
         );
     }
 
-    finish_interrupted(&config)?;
-    let config = load()?;
+    finish_interrupted(hosts, &config)?;
+    let config = hosts.load()?;
     let names = if names.is_empty() {
-        nodes_with_own_key(&config)?
+        nodes_with_own_key(hosts, &config)?
     } else {
         names
     };
     let mut steps = Vec::new();
     for name in names {
-        let groups = Node::ssh(&name).primary_groups()?;
+        let groups = hosts.node(&name).primary_groups()?;
         if let Some(group) = config
             .groups
             .iter()
@@ -70,19 +69,19 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit> {
     }
 
     for (_, name) in &steps {
-        wait_for_redundancy(&config)?;
-        rotate_one(&config, name)?;
+        wait_for_redundancy(hosts, &config)?;
+        rotate_one(hosts, &config, name)?;
         say!("{name} has a new key");
     }
     explain_undo(
         yes,
         "The old keys are deleted. To undo a switchover, run: hotspare switchover GROUP --to NODE",
     );
-    wait_for_redundancy(&config).map(|()| Exit::Done)
+    wait_for_redundancy(hosts, &config).map(|()| Exit::Done)
 }
 
 /// Lists the nodes whose key no other cluster knows.
-fn nodes_with_own_key(config: &Config) -> Result<Vec<String>> {
+fn nodes_with_own_key(hosts: &'static dyn Hosts, config: &Config) -> Result<Vec<String>> {
     let request = NodeRequest::Facts {
         units: Vec::new(),
         addresses: Vec::new(),
@@ -90,7 +89,8 @@ fn nodes_with_own_key(config: &Config) -> Result<Vec<String>> {
     };
     let mut names = Vec::new();
     for name in config.active_nodes().map(|node| &node.name) {
-        if Node::ssh(name)
+        if hosts
+            .node(name)
             .facts(&request)?
             .clusters
             .is_some_and(|all| all.len() > 1)
@@ -103,8 +103,8 @@ fn nodes_with_own_key(config: &Config) -> Result<Vec<String>> {
     Ok(names)
 }
 
-fn rotate_one(config: &Config, name: &str) -> Result {
-    let rollout = begin(config)?;
+fn rotate_one(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Result {
+    let rollout = begin(hosts, config)?;
     if let Some(node) = rollout.unreachable.first() {
         refuse!("{node} is unreachable and would not learn the new key");
     }
@@ -114,10 +114,10 @@ fn rotate_one(config: &Config, name: &str) -> Result {
     if local.edit.is_some() {
         refuse!("{PATH} has changes that are not applied; run `hotspare push` first");
     }
-    let text = file_text()?;
+    let text = hosts.file_text()?;
     rollout.ensure_current(&text)?;
 
-    let node = Node::ssh(name);
+    let node = hosts.node(name);
     let key = node.spare_key()?;
     for group in node.primary_groups()? {
         node.call(&NodeRequest::Switchover { group, to: None })?;
@@ -126,8 +126,8 @@ fn rotate_one(config: &Config, name: &str) -> Result {
     distribute(&rollout, &text, &BTreeMap::from([(name.to_owned(), key)]))
 }
 
-fn begin(config: &Config) -> Result<Rollout> {
-    let mut rollout = Rollout::begin(config)?;
+fn begin(hosts: &'static dyn Hosts, config: &Config) -> Result<Rollout> {
+    let mut rollout = Rollout::begin(hosts, config)?;
     rollout.note = Some((SUBJECT.into(), unfinished::describe("")));
     Ok(rollout)
 }
@@ -147,11 +147,11 @@ fn distribute(rollout: &Rollout, text: &str, keys: &BTreeMap<String, String>) ->
 }
 
 /// Distributes the key that an interrupted run has activated. Its node is the first whose file names it.
-fn finish_interrupted(config: &Config) -> Result {
-    if !has_note(SUBJECT) {
+fn finish_interrupted(hosts: &'static dyn Hosts, config: &Config) -> Result {
+    if !hosts.has_note(SUBJECT) {
         return Ok(());
     }
-    let rollout = begin(config)?;
+    let rollout = begin(hosts, config)?;
     let mut keys = BTreeMap::new();
     for (name, state) in &rollout.nodes {
         let own = parse(state.edit.as_ref().unwrap_or(&state.active))?;
@@ -164,14 +164,14 @@ fn finish_interrupted(config: &Config) -> Result {
 }
 
 /// Waits until every candidate reaches all voters and every primary has an eligible standby.
-fn wait_for_redundancy(config: &Config) -> Result {
+fn wait_for_redundancy(hosts: &'static dyn Hosts, config: &Config) -> Result {
     let mut shown = String::new();
     let first_problem = || {
         config
             .active_nodes()
             .map(|node| &node.name)
             .filter(|name| config.groups_of(name).next().is_some())
-            .find_map(|name| redundancy_problem(name, Node::ssh(name).status().ok()))
+            .find_map(|name| redundancy_problem(name, hosts.node(name).status().ok()))
             .inspect(|text| {
                 if std::mem::replace(&mut shown, text.clone()) != *text {
                     say_error!("hotspare: waiting, because {text}");
@@ -211,7 +211,7 @@ fn redundancy_problem(name: &str, status: Option<NodeStatus>) -> Option<String> 
 mod tests {
     use super::*;
     use hotspare_ipc::ControlReply;
-    use hotspare_remote::NodeReply;
+    use hotspare_remote::{Node, NodeReply};
 
     fn problem(reply: NodeReply) -> Option<String> {
         let node = Node::<Failure>::via("alpha", move |_| Ok(reply.clone()));

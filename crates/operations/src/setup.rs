@@ -32,7 +32,7 @@ use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
-use hotspare_remote::{Facts, Node, identify};
+use hotspare_remote::{Facts, Node, Ssh, identify};
 use hotspare_ui::args::{Confirmation, Setup};
 use hotspare_wire::Key;
 use layout::{Layout, plan};
@@ -149,7 +149,7 @@ fn create(
         adoption.check_disks(cluster, &draft)?;
     }
     let disk = pair::plan_disk(options, &draft, existing.is_some())?;
-    let ports = PortTest::run(&config, &args.nodes);
+    let ports = PortTest::run(&Ssh, &config, &args.nodes);
     ensure_no_problems(&ports.problems())?;
     let migration = (!args.data.data.is_empty() && !args.adopt)
         .then(|| plan_migration(cluster, &args.data, &draft, &plan.candidates[0], &all))
@@ -182,7 +182,7 @@ fn create(
         findings.iter().try_for_each(Findings::accept)?;
     }
     let disk_name = disk.as_ref().map(DiskPlan::prepare).transpose()?;
-    ports.open(&config, &draft)?;
+    ports.open(&Ssh, &config, &draft)?;
 
     let mut keys = BTreeMap::new();
     for name in &args.nodes {
@@ -303,7 +303,7 @@ fn check(text: &str, all: &FactsByNode, preparation: &copy::Preparation) -> Resu
         .unwrap_or(0);
     for name in all.keys() {
         problems.extend(
-            problems_on(name, text)
+            problems_on(&Ssh, name, text)
                 .iter()
                 .filter(|line| !preparation.names_script(line))
                 .filter(|line| {

@@ -3,7 +3,6 @@
 //! The command keeps no state. Every step starts from the most advanced configuration that a node has, so running it
 //! again on any node resumes an interrupted change.
 
-use crate::local_files::{active_text, load};
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::network::{find_links, ssh_address};
@@ -21,7 +20,7 @@ use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::active;
 use hotspare_node::edit::{insert_node_line, parse, set_node_property};
 use hotspare_os::prelude::*;
-use hotspare_remote::{Node, NodeRequest, call, identify, witness_facts};
+use hotspare_remote::{Hosts, NodeRequest, witness_facts};
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::explain_undo;
 use std::collections::BTreeMap;
@@ -111,8 +110,12 @@ struct LockedVoters {
 }
 
 /// Makes the machines at `destinations` the voters.
-pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exit> {
-    let config = load()?;
+pub fn change(
+    hosts: &'static dyn Hosts,
+    destinations: &[String],
+    confirmation: Confirmation,
+) -> Result<Exit> {
+    let config = hosts.load()?;
     // Naming the voters in use cancels a change that has only been prepared.
     let cancels = config
         .unfinished_voter_change()
@@ -128,7 +131,7 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
         );
     }
 
-    let mut cluster = LockedVoters::lock(active_text())?;
+    let mut cluster = LockedVoters::lock(hosts, hosts.active_text())?;
     let mut target = Target::resolve(&cluster, destinations)?;
     cluster.preflight(&target)?;
     let left_behind = cluster.left_behind();
@@ -184,13 +187,13 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
     left_behind
         .iter()
         .filter(|name| cluster.config.node(name).is_none())
-        .for_each(|name| dismiss(name));
+        .for_each(|name| dismiss(hosts, name));
     say!("the voters are now {}", target.voters.join(", "));
     Ok(Exit::Done)
 }
 
-fn dismiss(name: &str) {
-    match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
+fn dismiss(hosts: &'static dyn Hosts, name: &str) {
+    match hosts.call(name, &NodeRequest::Leave { keep: Vec::new() }) {
         Ok(_) => say!("{name} has left the cluster"),
         Err(error) => say_error!(
             "hotspare: warning: {name} no longer votes, but hotspare is still configured there: {}",
@@ -228,7 +231,7 @@ impl Target {
             let name = match known {
                 Some(node) => node.name.clone(),
                 None if config.quorum_disk(destination).is_some() => destination.clone(),
-                None => target.inspect(config, destination)?,
+                None => target.inspect(cluster.rollout.hosts, config, destination)?,
             };
             if target.voters.contains(&name) {
                 fail!(Usage, "{name} is listed twice");
@@ -262,18 +265,23 @@ impl Target {
         Ok(())
     }
 
-    fn inspect(&mut self, config: &Config, destination: &str) -> Result<String> {
+    fn inspect(
+        &mut self,
+        hosts: &'static dyn Hosts,
+        config: &Config,
+        destination: &str,
+    ) -> Result<String> {
         let request = NodeRequest::Facts {
             units: Vec::new(),
             addresses: Vec::new(),
             port: config.port,
         };
-        let (name, facts) = identify(destination, &request)?;
+        let (name, facts) = hosts.identify(destination, &request)?;
         if config.node(&name).is_some() {
             return Ok(name);
         }
 
-        let facts = witness_facts(&name, facts, &request)?;
+        let facts = witness_facts(hosts, &name, facts, &request)?;
         if facts.runs {
             fail!(
                 No,
@@ -338,10 +346,10 @@ impl Target {
 
 impl LockedVoters {
     /// Locks the nodes of `text`, and follows them to the most advanced configuration.
-    fn lock(mut text: String) -> Result<LockedVoters> {
+    fn lock(hosts: &'static dyn Hosts, mut text: String) -> Result<LockedVoters> {
         loop {
             let config = parse(&text)?;
-            let rollout = Rollout::begin(&config)?;
+            let rollout = Rollout::begin(hosts, &config)?;
             let rank = |text: &str| {
                 parse(text)
                     .ok()
@@ -389,7 +397,10 @@ impl LockedVoters {
             .filter_map(|it| it.as_string());
         let is_behind = |name: &&str| {
             self.config.possible_voters().all(|it| it != name)
-                && Node::ssh(name)
+                && self
+                    .rollout
+                    .hosts
+                    .node(name)
                     .active_text()
                     .is_ok_and(|text| advance(&text).as_ref() == Some(&self.text))
         };
@@ -463,7 +474,7 @@ impl LockedVoters {
             .map(|(name, _)| name)
             .chain(target.witnesses.keys())
         {
-            match call(name, &NodeRequest::VoterStatus) {
+            match self.rollout.hosts.call(name, &NodeRequest::VoterStatus) {
                 Err(error) if error.exit == Exit::Usage => {
                     problems.push(format!(
                         "{name} runs an earlier release that cannot change voters; upgrade it first"
@@ -569,7 +580,7 @@ impl LockedVoters {
         let config = parse(&next)?;
         // The next configuration may have other nodes.
         self.rollout.release();
-        let rollout = Rollout::begin(&config)?;
+        let rollout = Rollout::begin(self.rollout.hosts, &config)?;
         for (name, state) in &rollout.nodes {
             if self
                 .rollout
@@ -615,12 +626,12 @@ impl LockedVoters {
             .iter()
             .filter(|node| after.config.node(&node.name).is_none())
         {
-            dismiss(&node.name);
+            dismiss(self.rollout.hosts, &node.name);
         }
 
         let LockedVoters { text, rollout, .. } = after;
         drop(rollout);
-        let cluster = LockedVoters::lock(text)?;
+        let cluster = LockedVoters::lock(self.rollout.hosts, text)?;
         ensure!(
             cluster.is_uniform(),
             No,
@@ -649,7 +660,12 @@ impl LockedVoters {
                 .witnesses
                 .get(name)
                 .ok_or_else(|| failure!(No, "{name} has left the cluster"))?;
-            insert_node_line(&mut document, name, &Node::ssh(name).key()?, &witness.links);
+            insert_node_line(
+                &mut document,
+                name,
+                &self.rollout.hosts.node(name).key()?,
+                &witness.links,
+            );
             if witness.destination != *name {
                 set_node_property(&mut document, name, "ssh", &witness.destination);
             }
@@ -662,13 +678,13 @@ impl LockedVoters {
         let mut voters = names(&self.config, change.new_voters());
         voters.retain(|name| self.config.node(name).is_some()); // Each node reports on its quorum disk.
         for name in &voters {
-            let status = Node::ssh(name).voter_status()?;
+            let status = self.rollout.hosts.node(name).voter_status()?;
             if status.is_none() {
-                call(name, &NodeRequest::Start)?;
+                self.rollout.hosts.call(name, &NodeRequest::Start)?;
             } else if status.and_then(|status| status.config)
                 != Some(format!("{:016x}", self.config.digest))
             {
-                call(name, &NodeRequest::Apply)?; // It was interrupted before it restarted the arbiter.
+                self.rollout.hosts.call(name, &NodeRequest::Apply)?; // It was interrupted before it restarted the arbiter.
             }
         }
 
@@ -679,7 +695,7 @@ impl LockedVoters {
                 &self.config,
                 change,
                 name,
-                Node::ssh(name).voter_status()?.as_ref(),
+                self.rollout.hosts.node(name).voter_status()?.as_ref(),
             ) {
                 if Instant::now() > deadline {
                     fail!(TempFail, "timed out waiting for {name}: {why}");

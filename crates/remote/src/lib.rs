@@ -4,14 +4,15 @@
 mod credentials;
 mod error;
 mod exchange;
+mod hosts;
 pub mod interrupts;
 pub mod login;
 mod node;
 mod registry;
-pub mod simulation;
 mod ssh;
 
 pub use error::RemoteError;
+pub use hosts::{Hosts, Ssh};
 pub use hotspare_protocol::{Facts, NodeReply, NodeRequest};
 pub use node::Node;
 pub use ssh::{PendingCall, call, hold, identify, spawn, witness_facts};

@@ -144,9 +144,6 @@ pub fn adopt(destination: &str, name: &str, key: Option<String>) {
 
 /// Checks whether a node name or ssh destination refers to this host.
 pub fn is_local(name: &str) -> bool {
-    if let Some((local, _)) = crate::simulation::SIMULATED.get() {
-        return name == local;
-    }
     let name = name.rsplit('@').next().unwrap_or(name);
     identity::host_name().is_ok_and(|host| is_host_name_of(&host, name))
         || name

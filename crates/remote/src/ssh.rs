@@ -3,8 +3,8 @@
 use super::error::RemoteError;
 use super::exchange::Exchange;
 use super::login::{self, Login};
-use super::node::{Node, from_json};
-use super::{registry, simulation};
+use super::node::from_json;
+use super::{Hosts, registry};
 use crate::interrupts::shield;
 use hotspare_config::{Config, PATH, PORT_DEFAULT};
 use hotspare_daemon::say_error;
@@ -16,8 +16,7 @@ use std::sync::mpsc::{Sender, channel};
 
 /// Runs a request on node `name` and returns its reply.
 pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
-    let reply =
-        simulation::answer(name, request).unwrap_or_else(|| spawn(name, request)?.finish())?;
+    let reply = spawn(name, request)?.finish()?;
     if let (NodeRequest::Key | NodeRequest::SpareKey, NodeReply::Text { text }) = (request, &reply)
     {
         registry::add_key(name, text);
@@ -27,11 +26,8 @@ pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError>
 
 /// Runs a [`NodeRequest::Facts`] at an ssh destination. Returns the node's name, under which later requests reach it.
 pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Facts), RemoteError> {
-    let reply = simulation::answer(destination, request).unwrap_or_else(|| {
-        let login =
-            login::establish(destination, |_| Ok(())).map_err(|error| error.on(destination))?;
-        send(login, destination, Recipient::default(), request)?.finish()
-    });
+    let login = login::establish(destination, |_| Ok(())).map_err(|error| error.on(destination))?;
+    let reply = send(login, destination, Recipient::default(), request)?.finish();
     let NodeReply::Facts(facts) = reply? else {
         return Err(
             RemoteError::refused("a different version of hotspare is installed".into())
@@ -52,6 +48,7 @@ pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Fac
 
 /// Returns the facts of an identified machine as a witness of this cluster, which leave out its other clusters.
 pub fn witness_facts(
+    hosts: &'static dyn Hosts,
     name: &str,
     facts: Facts,
     request: &NodeRequest,
@@ -59,7 +56,7 @@ pub fn witness_facts(
     if facts.clusters.as_ref().is_none_or(Vec::is_empty) {
         return Ok(facts);
     }
-    Node::ssh(name).facts(request)
+    hosts.node(name).facts(request)
 }
 
 /// A request that is still running on a node. Dropping it closes its input, which ends it.
@@ -146,9 +143,6 @@ fn has_other_cluster(facts: &Facts, name: &str) -> bool {
 /// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node runs a
 /// release without this request.
 pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
-    if let Some(reply) = simulation::answer(name, request) {
-        return reply.map(|_| None);
-    }
     let login = log_in(name)?;
     let mut call = shield(|| send(login, name, registry::recipient(name), request))?;
     // Shell startup files may print lines of their own.

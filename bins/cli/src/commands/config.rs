@@ -8,14 +8,14 @@ use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
-use hotspare_remote::Node;
+use hotspare_remote::{Node, Ssh};
 use hotspare_ui::args::{ConfigCommand, Confirmation};
 use hotspare_ui::diff::difference;
 use kdl::KdlDocument;
 
 pub fn run(command: ConfigCommand) -> Result<Exit> {
     let host = identity::host_name()?;
-    let local = read_state(&host)?;
+    let local = read_state(&Ssh, &host)?;
     if local.active.is_empty() {
         fail!(
             Config,
@@ -54,7 +54,7 @@ pub fn run(command: ConfigCommand) -> Result<Exit> {
             let text = with_current_keys(&text_of(revision)?, &local.active)?;
             let config = parse(&text)?;
             reversal::check_rollback(&parse(&local.active)?, &config)?;
-            let rollout = Rollout::begin(&config)?;
+            let rollout = Rollout::begin(&Ssh, &config)?;
             rollout.ensure_current(&text)?;
             rollout.apply_reversibly(
                 &text,
@@ -72,7 +72,7 @@ pub fn run(command: ConfigCommand) -> Result<Exit> {
 fn list(local: &ConfigState) -> Result<Exit> {
     let mut active_on = Vec::new();
     for node in parse(&local.active)?.active_nodes() {
-        match read_state(&node.name) {
+        match read_state(&Ssh, &node.name) {
             Ok(state) => active_on.push((node.name.clone(), state.revisions.last().cloned())),
             Err(error) => say_error!("hotspare: warning: {}: {}", node.name, error.reason),
         }
@@ -141,12 +141,12 @@ fn with_current_keys(text: &str, active: &str) -> Result<String> {
 
 /// Applies the newest revision on the nodes that have missed it.
 fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Result<Exit> {
-    let mut rollout = Rollout::begin(&parse(&local.active)?)?;
+    let mut rollout = Rollout::begin(&Ssh, &parse(&local.active)?)?;
     let newest = newest(&rollout.nodes)?.clone();
     if newest.active != local.active {
         // The newer revision may have other nodes.
         rollout.release();
-        rollout = Rollout::begin(&parse(&newest.active)?)?;
+        rollout = Rollout::begin(&Ssh, &parse(&newest.active)?)?;
         if !rollout
             .nodes
             .iter()

@@ -7,7 +7,7 @@ use hotspare_config::Config;
 use hotspare_daemon::{active_config, identity, permissions, print};
 use hotspare_operations::drift;
 use hotspare_os::prelude::*;
-use hotspare_remote::login;
+use hotspare_remote::{Ssh, login};
 use hotspare_status::assessment::assess;
 use hotspare_status::doctor::report_verdict;
 use hotspare_status::snapshot::Snapshot;
@@ -130,7 +130,7 @@ fn check_ports(config: &Config, report: &mut Report) {
         .active_nodes()
         .map(|node| node.name.clone())
         .collect();
-    let (test, before) = (PortTest::run(config, &nodes), report.0.len());
+    let (test, before) = (PortTest::run(&Ssh, config, &nodes), report.0.len());
     test.blocked()
         .into_iter()
         .for_each(|text| report.bad("firewall", text));

@@ -7,12 +7,13 @@ use hotspare_config::PATH;
 use hotspare_node::edit::parse;
 use hotspare_os::paths::CONFIG_REPLACED;
 use hotspare_os::prelude::*;
+use hotspare_remote::Ssh;
 use std::path::Path;
 
 pub fn push(options: RolloutOptions) -> Result<Exit> {
     let read = || hotspare_config::read_as_standard_kdl(Path::new(PATH));
     let text = read()?;
-    let rollout = Rollout::begin(&parse(&text)?)?;
+    let rollout = Rollout::begin(&Ssh, &parse(&text)?)?;
     let changes_nothing = rollout.nodes.iter().all(|(_, state)| state.active == text);
     if read()? != text || (changes_nothing && Path::new(CONFIG_REPLACED).exists() && !options.force)
     {

@@ -8,7 +8,7 @@ use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::{HostAction, SessionAction};
 use hotspare_protocol::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction};
-use hotspare_remote::{Node, NodeReply, NodeRequest, PendingCall};
+use hotspare_remote::{Node, NodeReply, NodeRequest, PendingCall, Ssh};
 use hotspare_ui::progress::ProgressBar;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -150,7 +150,7 @@ impl Cluster for SshCluster {
     }
 
     fn note(&self, subject: &str, text: Option<&str>) {
-        crate::unfinished::note(self.sessions.borrow().keys(), subject, text);
+        crate::unfinished::note(&Ssh, self.sessions.borrow().keys(), subject, text);
     }
 
     fn close(&self) {
@@ -158,7 +158,7 @@ impl Cluster for SshCluster {
     }
 
     fn preview(&self, text: &str) -> Result {
-        Rollout::begin(&parse(text)?)?
+        Rollout::begin(&Ssh, &parse(text)?)?
             .apply(
                 text,
                 RolloutOptions {
@@ -170,7 +170,7 @@ impl Cluster for SshCluster {
     }
 
     fn distribute(&self, base: &str, text: &str) -> Result {
-        let rollout = Rollout::begin(&parse(text)?)?;
+        let rollout = Rollout::begin(&Ssh, &parse(text)?)?;
         let newest = newest(&rollout.nodes)?;
         if !newest.runs(base) && !newest.runs(text) {
             fail!(
@@ -200,7 +200,7 @@ impl Cluster for SshCluster {
     fn open_ports(&self, text: &str) -> Result {
         let config = parse(text)?;
         let nodes: Vec<String> = self.sessions.borrow().keys().cloned().collect();
-        PortTest::run(&config, &nodes).open(&config, text)
+        PortTest::run(&Ssh, &config, &nodes).open(&Ssh, &config, text)
     }
 
     fn now(&self) -> Duration {

@@ -19,7 +19,7 @@ const DIRECT_READERS: &[&str] = &[
     "crates/ipc/src/deployment.rs",
     "crates/node/src/active.rs",
     "crates/node/src/edit.rs",
-    "crates/operations/src/local_files.rs",
+    "crates/remote/src/hosts.rs",
     "crates/state/src/check.rs",
     "crates/state/src/locations.rs",
 ];

@@ -1,4 +1,4 @@
-//! A model of the hosts' configurations, keys and notes. In tests it takes the place of `local_files` and of SSH.
+//! A model of the hosts' configurations, keys and notes.
 
 use hotspare_config::Config;
 use hotspare_daemon::identity::format_public_key;
@@ -7,8 +7,7 @@ use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_os::prelude::*;
 use hotspare_protocol::revisions::{ConfigState, Revision};
 use hotspare_protocol::session::HostAction;
-use hotspare_remote::simulation::SIMULATED;
-use hotspare_remote::{Facts, NodeReply, NodeRequest, RemoteError};
+use hotspare_remote::{Facts, Hosts, Node, NodeReply, NodeRequest, PendingCall, RemoteError};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -64,26 +63,50 @@ pub fn key_in(text: &str, node: &str) -> Option<String> {
     Some(format_public_key(&parse(text)?.node(node)?.key))
 }
 
-fn local() -> Host {
-    WORLD.with_borrow(|world| world.hosts[SIMULATED.get().unwrap().0].clone())
+/// The world, as a command on the node with this name sees it.
+pub struct Origin(pub &'static str);
+
+impl Origin {
+    fn local(&self) -> Host {
+        WORLD.with_borrow(|world| world.hosts[self.0].clone())
+    }
 }
 
-pub fn load() -> Result<Config> {
-    hotspare_node::edit::parse(&file_text()?)
-}
+impl Hosts for Origin {
+    fn call(&self, name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
+        WORLD.with_borrow_mut(|world| world.answer(name, request))
+    }
 
-pub fn file_text() -> Result<String> {
-    Some(local().file)
-        .filter(|text| !text.is_empty())
-        .context(Exit::No, "there is no configuration")
-}
+    fn identify(&self, name: &str, request: &NodeRequest) -> Result<(String, Facts), RemoteError> {
+        let facts = Node::via(name, |request| self.call(name, request)).facts(request)?;
+        Ok((name.into(), facts))
+    }
 
-pub fn active_text() -> String {
-    local().active
-}
+    fn hold(&self, name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
+        self.call(name, request).map(|_| None)
+    }
 
-pub fn has_note(subject: &str) -> bool {
-    local().notes.contains(subject)
+    fn is_local(&self, name: &str) -> bool {
+        name == self.0
+    }
+
+    fn load(&self) -> Result<Config> {
+        hotspare_node::edit::parse(&self.file_text()?)
+    }
+
+    fn file_text(&self) -> Result<String> {
+        Some(self.local().file)
+            .filter(|text| !text.is_empty())
+            .context(Exit::No, "there is no configuration")
+    }
+
+    fn active_text(&self) -> String {
+        self.local().active
+    }
+
+    fn has_note(&self, subject: &str) -> bool {
+        self.local().notes.contains(subject)
+    }
 }
 
 impl Host {

@@ -1,24 +1,21 @@
 //! Interrupts each membership command before each request that changes a host, and then repeats it.
 
-use crate::local_files::{Fault, WORLD, World, key_in, parse};
+use super::member_model::{Fault, Origin, WORLD, World, key_in, parse};
 use crate::{members, rotate_key, voters};
 use hotspare_os::prelude::*;
-use hotspare_remote::simulation::SIMULATED;
+use hotspare_remote::Hosts;
 use hotspare_ui::args::Confirmation;
 use std::panic::{catch_unwind, resume_unwind};
 
-type Command = fn() -> Result<Exit>;
+type Command = fn(&'static dyn Hosts) -> Result<Exit>;
 
-const ADD: Command = || members::add("gamma", true);
+const ADD: Command = |hosts| members::add(hosts, "gamma", true);
 
 fn run(world: &mut World, node: &'static str, command: Command) -> Result<Exit> {
     world.steps = 0;
     world.unreachable.clear();
     WORLD.set(world.clone());
-    SIMULATED.set(Some((node, |name, request| {
-        WORLD.with_borrow_mut(|world| world.answer(name, request))
-    })));
-    let result = catch_unwind(command);
+    let result = catch_unwind(|| command(Box::leak(Box::new(Origin(node)))));
     *world = WORLD.take();
     result.unwrap_or_else(|cause| {
         if cause.is::<Fault>() {
@@ -95,7 +92,7 @@ fn remove_node_can_be_repeated() {
     run(&mut world, "alpha", ADD).unwrap();
     interrupt_every_step(
         &world,
-        || members::remove("gamma", true),
+        |hosts| members::remove(hosts, "gamma", true),
         &["alpha", "beta", "witness"],
     );
 }
@@ -106,7 +103,7 @@ fn replace_node_can_be_repeated() {
     world.reinstall("beta");
     interrupt_every_step(
         &world,
-        || members::replace("beta", None, true),
+        |hosts| members::replace(hosts, "beta", None, true),
         &["alpha", "beta", "witness"],
     );
 }
@@ -116,7 +113,7 @@ fn rotate_key_can_be_repeated() {
     let world = World::new();
     let done = interrupt_every_step(
         &world,
-        || rotate_key::rotate(vec!["alpha".into()], true),
+        |hosts| rotate_key::rotate(hosts, vec!["alpha".into()], true),
         &["alpha", "beta", "witness"],
     );
     assert_ne!(done.hosts["alpha"].key, world.hosts["alpha"].key);
@@ -125,8 +122,9 @@ fn rotate_key_can_be_repeated() {
 #[test]
 fn a_change_of_the_voters_can_be_repeated() {
     const VOTERS: [&str; 3] = ["alpha", "beta", "gamma"];
-    let command = || {
+    let command: Command = |hosts| {
         voters::change(
+            hosts,
             &VOTERS.map(String::from),
             Confirmation {
                 dry_run: false,

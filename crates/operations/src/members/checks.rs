@@ -12,13 +12,14 @@ use hotspare_node::control;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
-use hotspare_remote::{Facts, Node, NodeRequest};
+use hotspare_remote::{Facts, Hosts, NodeRequest};
 
 /// Refuses to remove node `name` unless every `replica` keeps an in-sync node.
-pub fn ensure_data_remains(config: &Config, name: &str) -> Result {
+pub fn ensure_data_remains(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Result {
     for group in config.groups_of(name).filter(|group| group.has_data()) {
         let view = |node: &String| {
-            Node::ssh(node)
+            hosts
+                .node(node)
                 .status()
                 .ok()?
                 .groups
@@ -108,8 +109,8 @@ pub fn ensure_no_former_state(
 }
 
 /// Returns the status of each voter that answers, except for node `name`.
-fn other_voters(config: &Config, name: &str) -> Vec<ClusterStatus> {
-    let voter = |node: &String| Node::ssh(node).voter_status().ok()?;
+fn other_voters(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Vec<ClusterStatus> {
+    let voter = |node: &String| hosts.node(node).voter_status().ok()?;
     let mut all: Vec<ClusterStatus> = config
         .voting_nodes()
         .filter(|node| *node != name)
@@ -127,10 +128,15 @@ fn other_voters(config: &Config, name: &str) -> Vec<ClusterStatus> {
 }
 
 /// Refuses to replace a voter if too few of the others have a register from which its successor can recover (V8).
-pub fn ensure_voters_have_joined(config: &Config, name: &str) -> Result {
+pub fn ensure_voters_have_joined(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Result {
     let lease = control::status(control::call);
-    let missing =
-        missing_voters(config, name, &other_voters(config, name), lease.as_deref()).join(", ");
+    let missing = missing_voters(
+        config,
+        name,
+        &other_voters(hosts, config, name),
+        lease.as_deref(),
+    )
+    .join(", ");
     if missing.is_empty() {
         return Ok(());
     }
@@ -203,11 +209,11 @@ fn missing_voters(
 /// Returns a group or lock whose lease the local lease client or another voter attributes to node `name`.
 ///
 /// A voter that is unreachable keeps the old key, and later refuses the new one while the old machine renews.
-fn held_lease(config: &Config, name: &str) -> Option<String> {
+fn held_lease(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Option<String> {
     let own = control::status(control::call)
         .into_iter()
         .flat_map(|status| status.groups);
-    let grants = other_voters(config, name)
+    let grants = other_voters(hosts, config, name)
         .into_iter()
         .flat_map(|status| status.groups);
     let grants = grants.map(|group| {
@@ -223,8 +229,8 @@ fn held_lease(config: &Config, name: &str) -> Option<String> {
 }
 
 /// Refuses to replace the machine of node `name` while that holds a lease.
-pub fn ensure_no_lease(config: &Config, name: &str) -> Result {
-    held_lease(config, name).map_or(Ok(()), |group| {
+pub fn ensure_no_lease(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Result {
+    held_lease(hosts, config, name).map_or(Ok(()), |group| {
         Err(Failure::new(Exit::No, holder_is_replaced(name, &group)))
     })
 }
@@ -251,8 +257,8 @@ pub fn ensure_pair_holds_no_lock(config: &Config) -> Result {
 }
 
 /// Waits for the end of a lease that the old machine of node `name` acquired before its key was withdrawn.
-pub fn wait_for_leases(config: &Config, name: &str) -> Result {
-    let Some(group) = held_lease(config, name) else {
+pub fn wait_for_leases(hosts: &'static dyn Hosts, config: &Config, name: &str) -> Result {
+    let Some(group) = held_lease(hosts, config, name) else {
         return Ok(());
     };
     say_error!("hotspare: waiting for the old machine's lease of {group} to expire");
@@ -265,7 +271,7 @@ pub fn wait_for_leases(config: &Config, name: &str) -> Result {
     if let Some(group) = wait::poll(
         longest * 2,
         500,
-        || held_lease(config, name),
+        || held_lease(hosts, config, name),
         Option::is_none,
     ) {
         fail!(
@@ -281,6 +287,7 @@ pub fn wait_for_leases(config: &Config, name: &str) -> Result {
 /// Refuses a new machine for `node` if a fence device in the configuration `text` still controls the old one. Such a
 /// device would prove that the node is off while it runs. `runs` says that hotspare is running on the new machine.
 pub fn check_fences(
+    hosts: &'static dyn Hosts,
     config: &Config,
     node: &hotspare_config::Node,
     text: &str,
@@ -314,7 +321,7 @@ pub fn check_fences(
         .active_nodes()
         .filter(|peer| peer.name != name && config.groups_of(&peer.name).next().is_some());
     let outputs: Vec<String> = peers
-        .filter_map(|peer| Node::ssh(&peer.name).text(&request).ok())
+        .filter_map(|peer| hosts.node(&peer.name).text(&request).ok())
         .collect();
     if !fences_report_on(name, &outputs)? {
         say_error!(

@@ -7,7 +7,7 @@ use hotspare_daemon::clusters::unused_name;
 use hotspare_daemon::identity;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
-use hotspare_remote::{Facts, login, witness_facts};
+use hotspare_remote::{Facts, Ssh, login, witness_facts};
 
 /// Chooses a name that no other cluster on these machines has, and directs the requests for the witnesses to it.
 pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
@@ -44,7 +44,7 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
         let is_witness = !options.is_candidate(name, facts);
         login::choose_cluster(name, is_witness.then(|| cluster.clone()));
         if is_witness {
-            *facts = witness_facts(name, facts.clone(), &options.facts_request())?;
+            *facts = witness_facts(&Ssh, name, facts.clone(), &options.facts_request())?;
         }
     }
     options.args.name = Some(cluster);
