@@ -66,7 +66,7 @@ pub struct MissingPrerequisites {
 /// The result of one poll.
 #[derive(Default)]
 pub struct StartEvidence {
-    pub problem: Option<String>,
+    pub problem: Option<Reason>,
     pub expires: Timestamp,
     /// The boot has not finished the jobs that the group is ordered after.
     pub is_booting: bool,

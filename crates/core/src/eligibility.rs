@@ -201,8 +201,36 @@ pub fn is_eligible(status: &Status, reasons: &[Reason]) -> bool {
 pub struct Reason {
     pub cause: Cause,
     pub effect: EligibilityImpact,
-    /// The explanation for people. Programs use `cause` and `effect`.
+    /// The explanation for people. Programs use the other fields.
     pub text: String,
+    #[serde(flatten)]
+    pub details: ReasonDetails,
+}
+
+/// The facts in the text of a [`Reason`] that status acts on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReasonDetails {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subcause: Option<Subcause>,
+    /// The unit that has stopped, crashed or stalled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// The command that shows or corrects the problem on its node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+/// Distinguishes problems that share a released [`Cause`]. The numbers are part of the wire format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Subcause {
+    /// Another host has the address.
+    AddressConflict = 1,
+    /// The replica works, but is outdated.
+    OutOfSync = 2,
+    /// A subcause that this release does not know.
+    #[serde(other)]
+    Other = 255,
 }
 
 impl Reason {
@@ -212,7 +240,39 @@ impl Reason {
             cause,
             effect: cause.default_effect(),
             text: text.into(),
+            details: ReasonDetails::default(),
         }
+    }
+
+    #[must_use]
+    pub fn with_effect(self, effect: EligibilityImpact) -> Reason {
+        Reason { effect, ..self }
+    }
+
+    #[must_use]
+    pub fn with_subcause(mut self, subcause: Subcause) -> Reason {
+        self.details.subcause = Some(subcause);
+        self
+    }
+
+    #[must_use]
+    pub fn with_unit(mut self, unit: &str) -> Reason {
+        self.details.unit = Some(unit.into());
+        self
+    }
+
+    /// Suggests `command`, and appends it to the text.
+    #[must_use]
+    pub fn with_command(mut self, command: impl Into<String>) -> Reason {
+        let command = command.into();
+        self.text = format!("{} ({command})", self.text);
+        self.details.command = Some(command);
+        self
+    }
+
+    #[must_use]
+    pub fn has_subcause(&self, subcause: Subcause) -> bool {
+        self.details.subcause == Some(subcause)
     }
 
     /// Returns whether this is only advice, which leaves the node healthy.

@@ -193,6 +193,7 @@ fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Diagnosis> 
                 finding!(Warning, "{} on {name}: {}", state.group.name, reason.text)
             };
             finding.reported = Some(reason.cause);
+            finding.unit.clone_from(&reason.details.unit);
             findings.push(finding.on(name));
         }
     }

@@ -6,7 +6,7 @@ use crate::explanation::Explanation;
 use CandidateCondition::{Incomplete, Primary, Ready, Starting, Stopping, Unready};
 use hotspare_config::{Config, Group};
 use hotspare_core::NodeId;
-use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, describe};
+use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, Subcause, describe};
 use hotspare_core::takeover::{
     CandidateFacts, ClusterFacts, Evidence, GroupFacts, Readiness, VoteEvidence,
 };
@@ -239,6 +239,11 @@ impl CandidateState {
                 )]
             });
         }
+    }
+
+    pub fn has_subcause(&self, subcause: Subcause) -> bool {
+        let reasons = self.reasons();
+        reasons.iter().any(|reason| reason.has_subcause(subcause))
     }
 
     /// Describes why the node is not a healthy standby.

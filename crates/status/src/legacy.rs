@@ -63,16 +63,6 @@ pub fn failed_subject(what: &str) -> &str {
     failed_unit(what).unwrap_or(if what.is_empty() { "a service" } else { what })
 }
 
-/// Distinguishes a conflict from a missing address, which has the same cause.
-pub fn is_address_conflict(reason: &Reason) -> bool {
-    reason.cause == Cause::Address && reason.text.starts_with("address conflict")
-}
-
-/// Distinguishes an outdated replica from an unusable one, which has the same cause.
-pub fn is_out_of_sync(reason: &Reason) -> bool {
-    reason.cause == Cause::Replica && reason.text.contains("its replica is not in sync")
-}
-
 /// Returns the evidence of a candidate that reports only the `voters` that it reaches.
 pub fn evidence(voters: &[String]) -> Evidence<String> {
     let votes = voters
@@ -83,15 +73,4 @@ pub fn evidence(voters: &[String]) -> Evidence<String> {
         votes,
         fence: Some(FenceEvidence::Passed),
     }
-}
-
-/// Returns the command that a node has put in parentheses at the end of a reason.
-pub fn suggested_command(reason: &str) -> Option<&str> {
-    let (_, command) = reason.strip_suffix(')')?.rsplit_once(" (")?;
-    (command.starts_with("systemctl ") && !command.contains(';')).then_some(command)
-}
-
-/// Extracts the unit from a reason with the cause [`Cause::UnitStopped`].
-pub fn stopped_unit(reason: &str) -> Option<&str> {
-    Some(reason.split_once(" is not running")?.0)
 }

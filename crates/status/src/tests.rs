@@ -14,7 +14,7 @@ use crate::views::{check, json, screen};
 use crate::{doctor, metrics, notify};
 use hotspare_checks::Report;
 use hotspare_config::{Config, QuorumOverride};
-use hotspare_core::eligibility::{CandidateCondition as Condition, Cause, Reason};
+use hotspare_core::eligibility::{CandidateCondition as Condition, Cause, Reason, Subcause};
 use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
 use hotspare_ipc::reachability::{AddressReachability, Reachability};
 use hotspare_ipc::status::links::LinkStatus;
@@ -120,7 +120,11 @@ pub fn witness_is_quarantined(s: &mut Snapshot) {
 }
 
 fn reason(s: &mut Snapshot, candidate: usize, cause: Cause, text: &str) {
-    report(s, candidate).reasons = Some(vec![Reason::new(cause, text)]);
+    reports(s, candidate, Reason::new(cause, text));
+}
+
+fn reports(s: &mut Snapshot, candidate: usize, reason: Reason) {
+    report(s, candidate).reasons = Some(vec![reason]);
 }
 
 fn fence_test(s: &mut Snapshot, candidate: usize, result: FenceEvidence) {

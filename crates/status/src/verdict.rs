@@ -67,6 +67,9 @@ pub struct Diagnosis {
     pub node: Option<String>,
     /// The cause that this node has reported, if that is the source of the finding.
     pub reported: Option<Cause>,
+    /// The unit that the node has reported.
+    #[serde(skip)]
+    pub unit: Option<String>,
     pub text: String,
     pub reasons: Vec<Explanation>,
     /// Those of the reasons that only verbose output shows.
@@ -83,6 +86,7 @@ impl Diagnosis {
             grade: cause.grade(),
             node: None,
             reported: None,
+            unit: None,
             text: text.into(),
             reasons: Vec::new(),
             details: Vec::new(),

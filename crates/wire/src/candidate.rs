@@ -2,7 +2,7 @@
 //!
 //! Trailing bytes are ignored, so that fields can be appended.
 
-use crate::evidence;
+use crate::{evidence, reason_details};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use hotspare_core::takeover::Evidence;
@@ -127,8 +127,18 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
             for list in lists {
                 write_hashes(body, list);
             }
-            if body.0.len() + recovery.len() <= BODY_MAX {
-                body.0.extend(recovery);
+            let mut sections = Vec::new();
+            if !recovery.is_empty() {
+                sections = vec![
+                    recovery,
+                    reason_details::encode(&[reasons, trailing].concat()),
+                ];
+            }
+            for section in sections {
+                if body.0.len() + section.len() > BODY_MAX {
+                    break;
+                }
+                body.0.extend(section);
             }
         }
     }
@@ -202,6 +212,7 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
             failed_starts: read_hashes(r)?,
         });
     }
+    reason_details::read(r, &mut report.reasons)?;
     Ok(report)
 }
 
@@ -213,11 +224,7 @@ fn read_reasons(r: &mut Reader, reasons: &mut Vec<Reason>) -> Result<(), Malform
             1 => EligibilityImpact::LastResort,
             _ => EligibilityImpact::Ineligible,
         };
-        reasons.push(Reason {
-            cause,
-            effect,
-            text: r.text()?,
-        });
+        reasons.push(Reason::new(cause, r.text()?).with_effect(effect));
     }
     Ok(())
 }
@@ -228,6 +235,7 @@ mod tests {
     use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
     use hotspare_core::GroupId;
     use hotspare_core::NodeId;
+    use hotspare_core::eligibility::Subcause;
     use hotspare_core::takeover::{FenceEvidence, VoteEvidence};
 
     fn frames(count: u8, text: &str) -> [Frame; 1] {
@@ -279,6 +287,47 @@ mod tests {
             [Frame::echo(std::time::Duration::from_secs(7))],
         ] {
             assert_eq!(decode(&encode(&sent)).unwrap(), sent);
+        }
+    }
+
+    /// Sends `reason` from this release, or from one that has no recovery report and no details.
+    fn received(reason: &Reason, is_released: bool) -> Reason {
+        let mut sent = frames(1, "");
+        let FrameBody::Candidate(report) = &mut sent[0].body else {
+            unreachable!()
+        };
+        report.reasons = vec![reason.clone()];
+        report.recovery.take_if(|_| is_released);
+        match decode(&encode(&sent)).unwrap().remove(0).body {
+            FrameBody::Candidate(mut report) => report.reasons.remove(0),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn details_do_not_depend_on_the_text() {
+        for reason in [
+            Reason::new(Cause::Address, "taken").with_subcause(Subcause::AddressConflict),
+            Reason::new(Cause::Replica, "old").with_subcause(Subcause::OutOfSync),
+            Reason::new(Cause::UnitStopped, "down")
+                .with_unit("a.service")
+                .with_command("reboot"),
+            Reason::new(Cause::CheckFailed, "a script prints (systemctl poweroff)"),
+        ] {
+            assert_eq!(received(&reason, false), reason);
+        }
+    }
+
+    #[test]
+    fn details_are_recovered_from_the_texts_of_earlier_releases() {
+        for reason in [
+            Reason::new(Cause::Address, "address conflict with another host: x")
+                .with_subcause(Subcause::AddressConflict),
+            Reason::new(Cause::Replica, "its replica is not in sync (x)")
+                .with_subcause(Subcause::OutOfSync),
+            Reason::new(Cause::NotStandby, "it waits").with_command("systemctl status a"),
+        ] {
+            assert_eq!(received(&reason, true), reason);
         }
     }
 

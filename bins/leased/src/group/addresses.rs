@@ -3,6 +3,7 @@
 use super::GroupDriver;
 use super::status::is_peer_ready;
 use crate::control::Caller;
+use hotspare_core::eligibility::{Cause, Reason, Subcause};
 use hotspare_core::lease::{Input, PhaseName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,19 +37,18 @@ impl AddressProblems {
     }
 
     /// Describes address problems for `status`.
-    pub fn problems(&self) -> Vec<String> {
-        let missing = self
-            .unclaimed()
-            .into_iter()
-            .map(|line| format!("cannot add an address: {line}"));
-        let conflicts: BTreeSet<&String> = self.conflicts.values().flatten().collect();
-        missing
-            .chain(
-                conflicts
-                    .into_iter()
-                    .map(|line| format!("address conflict with another host: {line}")),
-            )
-            .collect()
+    pub fn problems(&self) -> Vec<Reason> {
+        let mut reasons = Vec::new();
+        for line in self.unclaimed() {
+            let text = format!("cannot add an address: {line}");
+            reasons.push(Reason::new(Cause::Address, text));
+        }
+        for line in BTreeSet::from_iter(self.conflicts.values().flatten()) {
+            let text = format!("address conflict with another host: {line}");
+            reasons
+                .push(Reason::new(Cause::Address, text).with_subcause(Subcause::AddressConflict));
+        }
+        reasons
     }
 
     pub fn hung_up(&mut self, caller: Caller) {

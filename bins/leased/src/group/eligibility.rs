@@ -176,10 +176,7 @@ impl GroupDriver {
             } else {
                 Warning
             };
-            reasons.push(Reason {
-                effect,
-                ..Reason::new(Cause::Unhealthy, &health.problem)
-            });
+            reasons.push(Reason::new(Cause::Unhealthy, &health.problem).with_effect(effect));
         } else if let Some(text) = &health.start_problem {
             // Only the primary sees the files on the group's storage, which its successor needs too.
             reasons.push(Reason::new(Cause::StartBlocked, text));
@@ -190,17 +187,19 @@ impl GroupDriver {
             && is_standby(status.phase)
             && restriction(&reasons).is_none()
         {
-            let text = "the first start check has not finished (systemctl status hotspare-reconcile.service)";
-            reasons.push(Reason::new(Cause::StartBlocked, text));
+            reasons.push(
+                Reason::new(
+                    Cause::StartBlocked,
+                    "the first start check has not finished",
+                )
+                .with_command("systemctl status hotspare-reconcile.service"),
+            );
         }
         if self.eligibility.has_outdated_units && is_standby(status.phase) {
             // This can last as long as an edit is not applied, which must not prevent a failover.
             let text = "its loaded units do not match the active configuration; undo any edit of its cluster.kdl, or \
                         run `hotspare apply` there";
-            reasons.push(Reason {
-                effect: Warning,
-                ..Reason::new(Cause::StaleUnits, text)
-            });
+            reasons.push(Reason::new(Cause::StaleUnits, text).with_effect(Warning));
         }
 
         reasons.extend(health.monitor.clone());
@@ -215,97 +214,82 @@ impl GroupDriver {
     /// Returns the problems of the lease and of the current role.
     fn role_reasons(&self, status: &Status, me: &Node) -> Vec<Reason> {
         let mut reasons = Vec::new();
-        let mut add = |cause, text: &str| reasons.push(Reason::new(cause, text));
-        let has = |cause| lease_causes(status).any(|it| it == cause);
+        let has = |cause| lease_causes(status).any(|found| found == cause);
 
         if self.lease.is_suspended() {
-            add(
-                Cause::NotServing,
-                "the group is suspended here until the quorum returns, for at most five minutes",
-            );
+            let text =
+                "the group is suspended here until the quorum returns, for at most five minutes";
+            reasons.push(Reason::new(Cause::NotServing, text));
         }
         if has(Cause::NoQuorum) {
-            add(Cause::NoQuorum, &quorum_problem(status));
+            reasons.push(Reason::new(Cause::NoQuorum, quorum_problem(status)));
         }
         if self.readiness.is_out() {
-            add(Cause::Out, hotspare_ipc::OUT);
+            reasons.push(Reason::new(Cause::Out, hotspare_ipc::OUT));
         }
-
         if is_standby(status.phase) {
-            if has(Cause::Paused) {
-                add(Cause::Paused, "automatic failover is paused");
-            }
-            if self.readiness.is_stale() {
-                add(
-                    Cause::StaleUnits,
-                    "systemd has not yet generated the units for the active configuration \
-                     (systemctl start hotspare-refresh.service)",
-                );
-            }
-            if self.is_full() {
-                add(
-                    Cause::Full,
-                    "no room: already primary for as many groups as `room` allows",
-                );
-            }
-            if !(self.config.is_lock() || status.expects || self.readiness.has_prerequisites()) {
-                add(Cause::NotStandby, &self.readiness.problem(&self.config));
-            }
-            if let Some(left) = status.backoff_left
-                && has(Cause::Backoff)
-            {
-                add(
-                    Cause::Backoff,
-                    &format!("backing off for another {} s", left.as_secs() + 1),
-                );
-            }
-            if let Some(text) = self.replica_problem(status, me)
-                && !self.eligibility.is_backing_up()
-            {
-                add(Cause::Replica, &text);
-            }
+            reasons.extend(self.standby_reasons(status, me));
         }
 
         if has(Cause::TooManyFailovers) {
-            add(
-                Cause::TooManyFailovers,
-                "reached the hourly failover limit, so it keeps the group while it works \
-                 (hotspare timeline)",
-            );
+            let text = "reached the hourly failover limit, so it keeps the group while it works (hotspare timeline)";
+            reasons.push(Reason::new(Cause::TooManyFailovers, text));
         }
         if has(Cause::Uplink) && self.fitness.sole_health_problem().is_none() {
-            add(
-                Cause::Uplink,
-                &format!(
-                    "it cannot reach its clients: {}",
-                    self.fitness.uplink_problem()
-                ),
-            );
+            let problem = self.fitness.uplink_problem();
+            let text = format!("it cannot reach its clients: {problem}");
+            reasons.push(Reason::new(Cause::Uplink, text));
         }
 
         let markers = &self.markers;
         if let Some(text) = &markers.maintenance {
-            add(Cause::UnitStopped, text);
-        } else if status.phase == PhaseName::Held
-            && let Some(text) = self.stopped_units()
-        {
-            add(Cause::UnitStopped, &text);
+            reasons.push(Reason::new(Cause::UnitStopped, text));
+        } else if status.phase == PhaseName::Held {
+            reasons.extend(self.stopped_units());
         }
-        if self.is_starting()
-            && let Some(text) = self.readiness.awaited_job()
-        {
-            add(Cause::StartBlocked, &text);
+        if self.is_starting() {
+            reasons.extend(self.readiness.awaited_job());
         }
         if markers.escape.is_none()
             && let Some(text) = &markers.ungated
         {
-            add(Cause::Ungated, text);
+            reasons.push(Reason::new(Cause::Ungated, text));
         }
         if let Some(text) = self.strays.problem(markers.is_open) {
-            add(Cause::Strays, &text);
+            reasons.push(Reason::new(Cause::Strays, text));
         }
-        for text in self.addresses.problems() {
-            add(Cause::Address, &text);
+        reasons.extend(self.addresses.problems());
+        reasons
+    }
+
+    /// Returns the problems that only a standby has.
+    fn standby_reasons(&self, status: &Status, me: &Node) -> Vec<Reason> {
+        let mut reasons = Vec::new();
+        let has = |cause| lease_causes(status).any(|found| found == cause);
+
+        if has(Cause::Paused) {
+            reasons.push(Reason::new(Cause::Paused, "automatic failover is paused"));
+        }
+        if self.readiness.is_stale() {
+            let text = "systemd has not yet generated the units for the active configuration";
+            let command = "systemctl start hotspare-refresh.service";
+            reasons.push(Reason::new(Cause::StaleUnits, text).with_command(command));
+        }
+        if self.is_full() {
+            let text = "no room: already primary for as many groups as `room` allows";
+            reasons.push(Reason::new(Cause::Full, text));
+        }
+        if !(self.config.is_lock() || status.expects || self.readiness.has_prerequisites()) {
+            reasons.push(self.readiness.problem(&self.config));
+        }
+        if let Some(left) = status.backoff_left
+            && has(Cause::Backoff)
+        {
+            let text = format!("backing off for another {} s", left.as_secs() + 1);
+            reasons.push(Reason::new(Cause::Backoff, text));
+        }
+        if !self.eligibility.is_backing_up() {
+            reasons.extend(self.replica_problem(status, me));
         }
         reasons
     }
@@ -393,10 +377,9 @@ impl GroupDriver {
     fn failed_checks(&self) -> Vec<Reason> {
         let effect_of = |index: usize| self.config.checks[index].effect;
         let evaluate = |index: usize| match self.eligibility.checks.get(&(index + 1)) {
-            Some((_, failure)) => failure.as_ref().map(|text| Reason {
-                effect: effect_of(index),
-                ..Reason::new(Cause::CheckFailed, text)
-            }),
+            Some((_, failure)) => failure
+                .as_ref()
+                .map(|text| Reason::new(Cause::CheckFailed, text).with_effect(effect_of(index))),
             None => {
                 // Checks restart with this daemon, which must not cause a handover.
                 let effect = if is_standby(self.lease.phase()) {
@@ -405,11 +388,7 @@ impl GroupDriver {
                     Warning
                 };
                 let text = format!("{} has not passed yet", self.config.check_unit(index));
-                Some(Reason {
-                    cause: Cause::CheckFailed,
-                    effect,
-                    text,
-                })
+                Some(Reason::new(Cause::CheckFailed, text).with_effect(effect))
             }
         };
         (0..self.config.checks.len()).filter_map(evaluate).collect()
@@ -459,16 +438,9 @@ impl GroupDriver {
             _ => LastResort,
         };
 
-        let text = format!(
-            "standby unit {} has failed (systemctl status {})",
-            failed.join(", "),
-            failed.join(" ")
-        );
-        Some(Reason {
-            cause: Cause::StandbyUnitFailed,
-            effect,
-            text,
-        })
+        let text = format!("standby unit {} has failed", failed.join(", "));
+        let reason = Reason::new(Cause::StandbyUnitFailed, text).with_effect(effect);
+        Some(reason.with_command(format!("systemctl status {}", failed.join(" "))))
     }
 
     /// Only the primary learns the voters' budgets, although they endanger its successor. It therefore stays eligible.
@@ -486,11 +458,7 @@ impl GroupDriver {
             let text = format!(
                 "the voter {voter} runs with a {length} outage-budget, which can {effect} a takeover"
             );
-            Reason {
-                cause: Cause::ConfigDiffers,
-                effect: Warning,
-                text,
-            }
+            Reason::new(Cause::ConfigDiffers, text).with_effect(Warning)
         };
         self.eligibility
             .voter_budgets
@@ -525,11 +493,7 @@ impl GroupDriver {
                 let leaving = report.stopping.is_some() || restriction(&report.reasons).is_some();
                 let effect = if leaving { Warning } else { LastResort };
                 let text = format!("its configuration differs from that of {primary}");
-                reasons.push(Reason {
-                    cause: Cause::ConfigDiffers,
-                    effect,
-                    text,
-                });
+                reasons.push(Reason::new(Cause::ConfigDiffers, text).with_effect(effect));
             }
             state.config_differs_since = Some(since);
         }

@@ -66,11 +66,7 @@ impl OutageTracker {
         } else {
             EligibilityImpact::Warning
         };
-        Some(Reason {
-            cause: Cause::LinkQuality,
-            effect,
-            text,
-        })
+        Some(Reason::new(Cause::LinkQuality, text).with_effect(effect))
     }
 }
 

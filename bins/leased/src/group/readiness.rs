@@ -2,6 +2,7 @@
 
 use crate::events::{MissingPrerequisites, StartEvidence};
 use hotspare_config::Group;
+use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::lease::Input;
 
 #[derive(Default)]
@@ -111,22 +112,23 @@ impl Readiness {
     }
 
     /// Describes the job that delays the start of the primary role.
-    pub fn awaited_job(&self) -> Option<String> {
-        self.start()?.delays_primary.as_deref().map(waits_for_job)
+    pub fn awaited_job(&self) -> Option<Reason> {
+        let unit = self.start()?.delays_primary.as_ref()?;
+        Some(waits_for_job(Cause::StartBlocked, unit))
     }
 
     /// Describes a replica unit that systemd does not report as active.
     /// The prefix is frozen: see crates/operations/src/legacy.rs.
-    pub fn inactive_replica(&self, group: &Group) -> Option<String> {
+    pub fn inactive_replica(&self, group: &Group) -> Option<Reason> {
         let unit = &group.replica.as_ref()?.unit;
-        self.missing
-            .inactive
-            .contains(unit)
-            .then(|| format!("{unit} is not running (systemctl status {unit})"))
+        self.missing.inactive.contains(unit).then(|| {
+            not_standby(format!("{unit} is not running"))
+                .with_command(format!("systemctl status {unit}"))
+        })
     }
 
     /// Describes why this node is not a standby.
-    pub fn problem(&self, group: &Group) -> String {
+    pub fn problem(&self, group: &Group) -> Reason {
         let inactive = |what: &str| {
             self.missing
                 .inactive
@@ -134,16 +136,16 @@ impl Readiness {
                 .find(|unit| unit.contains(what))
         };
         if let Some(interface) = self.missing.interfaces.first() {
-            return no_interface(interface);
+            return not_standby(no_interface(interface));
         }
         if self.missing.is_empty() && (!self.is_known || self.start.is_none()) {
-            return "its lease client has just started, and is waiting for systemd".into();
+            return not_standby("its lease client has just started, and is waiting for systemd");
         }
         let start = self
             .start()
             .filter(|start| start.is_booting || inactive(".target").is_some());
         if let Some(unit) = start.and_then(|start| start.delays_standby.as_ref()) {
-            return waits_for_job(unit);
+            return waits_for_job(Cause::NotStandby, unit);
         }
         if let Some(problem) = self.inactive_replica(group)
             && inactive(".target").is_none()
@@ -158,28 +160,33 @@ impl Readiness {
             inactive("cluster-disk-free-"),
         ) {
             (Some(unit), ..) => {
-                format!(
-                    "{unit} is not active, so no role could be started here (systemctl start {unit})"
-                )
+                let text = format!("{unit} is not active, so no role could be started here");
+                not_standby(text).with_command(format!("systemctl start {unit}"))
             }
-            (None, None, Some(unit), _) => format!(
-                "{unit} could not be started here: it is not installed, masked, empty or invalid (systemctl status {unit})"
-            ),
-            (None, None, None, Some(unit)) => {
-                format!("a shared disk is missing or still in use here: journalctl -b -u {unit}")
-            }
+            (None, None, Some(unit), _) => not_standby(format!(
+                "{unit} could not be started here: it is not installed, masked, empty or invalid"
+            ))
+            .with_command(format!("systemctl status {unit}")),
+            (None, None, None, Some(unit)) => not_standby(format!(
+                "a shared disk is missing or still in use here: journalctl -b -u {unit}"
+            )),
             _ => {
                 let standby = group.unit_name("cluster-standby", "target");
-                format!(
+                not_standby(format!(
                     "neither role is active here; unless `systemctl list-jobs` shows it, run `systemctl start {standby}`"
-                )
+                ))
             }
         }
     }
 }
 
-fn waits_for_job(unit: &str) -> String {
-    format!("it is waiting for the job of {unit} (systemctl status {unit})")
+fn not_standby(text: impl Into<String>) -> Reason {
+    Reason::new(Cause::NotStandby, text)
+}
+
+fn waits_for_job(cause: Cause, unit: &str) -> Reason {
+    Reason::new(cause, format!("it is waiting for the job of {unit}"))
+        .with_command(format!("systemctl status {unit}"))
 }
 
 fn no_interface(interface: &str) -> String {

@@ -1,10 +1,12 @@
 //! Tracks a group's `replica` unit, and lets the primary record the in-sync set (U1 to U10).
 
 use super::replica_owner::ReplicaOwner;
+use super::status::out_of_sync;
 use super::{GroupDriver, file};
 use crate::control::{Caller, Client, invalid, refused};
 use crate::state_files::state_file;
 use hotspare_config::{Config, Group, Node};
+use hotspare_core::eligibility::{Cause, Reason, describe};
 use hotspare_core::lease::{DataStatus, Input, PhaseName, ReplicaState};
 use hotspare_core::{Checkpoint, InSyncSet, NodeId, NodeSet};
 use hotspare_daemon::cgroup;
@@ -144,12 +146,13 @@ impl GroupDriver {
     }
 
     /// Describes why the replica unit cannot be promoted.
-    pub(super) fn replica_unit_problem(&self, data: DataStatus) -> Option<String> {
+    pub(super) fn replica_unit_problem(&self, data: DataStatus) -> Option<Reason> {
+        let problem = |text: String| Reason::new(Cause::Replica, text);
         let replica = self.config.replica.as_ref()?;
         let state = &self.replica_unit;
         let unit = &replica.unit;
         if let Some(file) = &state.conflict {
-            return Some(format!(
+            return Some(problem(format!(
                 "the in-sync set of {unit} {} to group {} (undo the change; or set `first` to the node with the latest \
                  data, and on every candidate remove {} and restart hotspare-leased)",
                 if state.record.owner.is_some() {
@@ -159,7 +162,7 @@ impl GroupDriver {
                 },
                 file.file_stem().unwrap_or_default().display(),
                 file.display()
-            ));
+            )));
         }
 
         let stale = if let Some(set) = data.copies
@@ -171,25 +174,23 @@ impl GroupDriver {
             } else {
                 names.join(" and ")
             };
-            Some(format!(
-                "its replica is not in sync (the latest writes are on {nodes})"
-            ))
+            Some(out_of_sync(&format!("the latest writes are on {nodes}")))
         } else {
             None
         };
 
         let local = match &state.fitness {
-            Some((_, Some(problem))) => Some(problem.clone()),
+            Some((_, Some(text))) => Some(problem(text.clone())),
             _ if !state.running && self.readiness.inactive_replica(&self.config).is_some() => None,
-            _ if !state.running => Some(format!(
-                "{unit} does not run in {} (systemctl restart {unit})",
-                Group::replica_slice(&self.config.name)
-            )),
+            _ if !state.running => {
+                let slice = Group::replica_slice(&self.config.name);
+                let reason = problem(format!("{unit} does not run in {slice}"));
+                Some(reason.with_command(format!("systemctl restart {unit}")))
+            }
             None if replica.adapter.is_some() => {
                 let follow = self.config.unit_name("cluster-follow", "service");
-                Some(format!(
-                    "the adapter is not running (systemctl status {follow})"
-                ))
+                let reason = problem("the adapter is not running".into());
+                Some(reason.with_command(format!("systemctl status {follow}")))
             }
             _ => None,
         };
@@ -203,12 +204,15 @@ impl GroupDriver {
                 .into(),
         });
 
-        stale
-            .or(state.objection.clone())
-            .or(unrecorded)
-            .into_iter()
-            .chain(local)
-            .reduce(|one, other| format!("{one}; {other}"))
+        let objection = state.objection.clone().or(unrecorded).map(problem);
+        match (stale.or(objection), local) {
+            (Some(mut first), Some(local)) => {
+                first.text = describe([&first, &local]);
+                first.details.command = local.details.command;
+                Some(first)
+            }
+            (first, local) => first.or(local),
+        }
     }
 
     fn names_in(&self, set: NodeSet) -> impl Iterator<Item = &String> {

@@ -8,7 +8,7 @@ use crate::time::{millis, uptime};
 use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::NodeId;
-use hotspare_core::eligibility::{Cause, lease_causes};
+use hotspare_core::eligibility::{Cause, Reason, Subcause, lease_causes};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::ObservedGroup;
 use hotspare_daemon::clock;
@@ -91,23 +91,24 @@ impl GroupDriver {
     }
 
     /// Describes the units that are not running on the primary.
-    pub(super) fn stopped_units(&self) -> Option<String> {
+    pub(super) fn stopped_units(&self) -> Option<Reason> {
         let stopped = self.stopped();
         if let Some((unit, state)) = stopped
             .iter()
             .find_map(|unit| Some((unit, self.strays.transition(unit)?)))
         {
-            return Some(format!("{unit} is {state} (systemctl status {unit})"));
+            let reason = Reason::new(Cause::UnitStopped, format!("{unit} is {state}"));
+            return Some(reason.with_command(format!("systemctl status {unit}")));
         }
-        match stopped.as_slice() {
-            [] => None,
-            [unit] => Some(format!("{unit} is not running (systemctl start {unit})")),
-            units => Some(format!(
-                "{} are not running (systemctl start {})",
-                units.join(", "),
-                units.join(" ")
-            )),
-        }
+        let names = stopped.join(", ");
+        let reason = match stopped.as_slice() {
+            [] => return None,
+            [unit] => {
+                Reason::new(Cause::UnitStopped, format!("{unit} is not running")).with_unit(unit)
+            }
+            _ => Reason::new(Cause::UnitStopped, format!("{names} are not running")),
+        };
+        Some(reason.with_command(format!("systemctl start {}", stopped.join(" "))))
     }
 
     fn holder(&self, status: &Status, me: &Node) -> Option<NodeId> {
@@ -225,12 +226,13 @@ impl GroupDriver {
     }
 
     /// Describes why the local replica cannot be promoted.
-    pub(super) fn replica_problem(&self, status: &Status, me: &Node) -> Option<String> {
+    pub(super) fn replica_problem(&self, status: &Status, me: &Node) -> Option<Reason> {
         if let Some(generation) = status.unconfigured_data {
-            return Some(format!(
+            let text = format!(
                 "it lacks data that the voters record for this group (if the volume or replica was removed on \
                  purpose, add `removed-data \"{generation:x}\"` to the group)"
-            ));
+            );
+            return Some(Reason::new(Cause::Replica, text));
         }
         let data = status.data?;
         if self.config.replica.is_some() {
@@ -244,25 +246,31 @@ impl GroupDriver {
                 .iter()
                 .any(|volume| volume.asynchronous.nodes.contains(&me.name))
         };
-        Some(match (data.fit, data.counts) {
-            (true, _) if asynchronous() => "its replica is not in sync (it is asynchronous)".into(),
-            (true, _) if data.copies.is_none() => format!(
+        let text = match (data.fit, data.copies) {
+            (true, _) if asynchronous() => return Some(out_of_sync("it is asynchronous")),
+            (true, Some(_)) => return Some(out_of_sync("it lacks the latest writes")),
+            (true, None) => format!(
                 "the volume has no initial replica (if it was removed, it is outdated: take it out of the \
                  configuration and use hotspare volume add {}; otherwise see hotspare volume create --help)",
                 self.replicas.first()
             ),
-            (true, _) => "its replica is not in sync (it lacks the latest writes)".into(),
-            (false, _) if data.copies.is_none() => format!(
+            (false, None) => format!(
                 "its replica is empty or offline, and the volume never had a primary (hotspare volume status {0}; \
                  unless the data is in a local directory: hotspare volume create {0} --first --again where the data is)",
                 self.replicas.promotion_blocker().unwrap_or_default()
             ),
-            (false, _) => format!(
+            (false, Some(_)) => format!(
                 "its replica is unusable (hotspare volume status {0}; journalctl -u hotspare-replicate@{0})",
                 self.replicas.promotion_blocker().unwrap_or_default()
             ),
-        })
+        };
+        Some(Reason::new(Cause::Replica, text))
     }
+}
+
+pub(super) fn out_of_sync(why: &str) -> Reason {
+    let text = format!("its replica is not in sync ({why})");
+    Reason::new(Cause::Replica, text).with_subcause(Subcause::OutOfSync)
 }
 
 /// Returns whether the peer reports itself ready and its replica is still in sync.

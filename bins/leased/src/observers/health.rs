@@ -101,10 +101,8 @@ impl MonitorFile<'_> {
         }
         let monitor = is_stale.then(|| match self.findings {
             Some(_) => Reason::new(Cause::Unhealthy, Finding::hung_monitor().describe()),
-            None => Reason::new(
-                Cause::Notice,
-                "node health is not monitored (systemctl status hotspare-health)",
-            ),
+            None => Reason::new(Cause::Notice, "node health is not monitored")
+                .with_command("systemctl status hotspare-health"),
         });
         NodeHealth {
             problem,

@@ -29,15 +29,17 @@ const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
 
 impl StartEvidence {
     pub fn reason(&self, now: Timestamp) -> Option<Reason> {
-        let silent =
-            "systemd does not respond over D-Bus (systemctl status dbus; journalctl -b _PID=1)";
-        let text = if now.any_past(self.expires) {
-            silent
-        } else {
-            self.problem.as_deref()?
-        };
-        Some(Reason::new(Cause::StartBlocked, text))
+        if now.any_past(self.expires) {
+            return Some(blocked(
+                "systemd does not respond over D-Bus (systemctl status dbus; journalctl -b _PID=1)",
+            ));
+        }
+        self.problem.clone()
     }
+}
+
+fn blocked(text: impl Into<String>) -> Reason {
+    Reason::new(Cause::StartBlocked, text)
 }
 
 /// The dependencies of a unit, which change only with a reload.
@@ -200,7 +202,7 @@ impl StartGraph {
     }
 
     /// Describes why a required unit cannot start.
-    fn defect(&self, unit: &str) -> Option<String> {
+    fn defect(&self, unit: &str) -> Option<Reason> {
         let state = self.states.get(unit)?;
         let cause = match (state.load.as_str(), state.active.as_str()) {
             ("loaded", "failed") if !self.is_member(unit) => "has failed",
@@ -208,13 +210,12 @@ impl StartGraph {
             ("masked", _) => "is masked",
             _ => "is not installed or invalid",
         };
-        Some(format!(
-            "the group requires {unit}, which {cause} (systemctl status {unit})"
-        ))
+        let reason = blocked(format!("the group requires {unit}, which {cause}"));
+        Some(reason.with_command(format!("systemctl status {unit}")))
     }
 
     /// Describes the first obstacle. [`super::standby`] reports the `listed` units.
-    fn problem(&self, target: &str, listed: &[String], now: Instant) -> Option<String> {
+    fn problem(&self, target: &str, listed: &[String], now: Instant) -> Option<Reason> {
         let required = self.required(target);
         let broken = required
             .iter()
@@ -229,20 +230,26 @@ impl StartGraph {
             .clone()
             .find(|unit| self.dependencies.get(*unit).is_some_and(|it| it.is_foreign));
         let foreign = foreign.map(|unit| {
-            format!("the group requires {unit}, but lacks `follows` for that unit's group")
+            blocked(format!(
+                "the group requires {unit}, but lacks `follows` for that unit's group"
+            ))
         });
         let stopped = requisites.find(|unit| {
             !self.is_active(unit) && !self.is_member(unit) && !required.contains(unit.as_str())
         });
-        let stopped = stopped
-            .map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
+        let stopped = stopped.map(|unit| {
+            blocked(format!("the group requires {unit} to be active"))
+                .with_command(format!("systemctl start {unit}"))
+        });
 
         let job = |unit: &str| self.states.get(unit)?.job;
         let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
         let stuck = self.awaited(&required).into_iter().find(is_stuck);
         let stuck = stuck.map(|unit| self.blockers.get(unit).map_or(unit, String::as_str));
-        let stuck = stuck
-            .map(|unit| format!("a start would wait for the job of {unit} (systemctl list-jobs)"));
+        let stuck = stuck.map(|unit| {
+            blocked(format!("a start would wait for the job of {unit}"))
+                .with_command("systemctl list-jobs")
+        });
 
         let is_scheduled = self.is_active(START_CHECK_TIMER) || job(START_CHECK_TIMER).is_some();
         let completes = self
@@ -250,7 +257,9 @@ impl StartGraph {
             .get(START_CHECK_SERVICE)
             .is_some_and(|it| it.load == "loaded" && it.active != "failed");
         let unchecked = (!is_scheduled || !completes).then(|| {
-            format!("the start check does not run (systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE})")
+            blocked("the start check does not run").with_command(format!(
+                "systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE}"
+            ))
         });
 
         broken.or(foreign).or(stopped).or(stuck).or(unchecked)
@@ -315,12 +324,12 @@ async fn query_dependencies(
 }
 
 /// Creates a file, as the trigger and the gate do. The health monitor cannot report a full /run, where its findings are.
-fn test_write(directory: &Path) -> Option<String> {
+fn test_write(directory: &Path) -> Option<Reason> {
     let path = directory.join(".write-test");
     let written = std::fs::write(&path, "test").and(std::fs::remove_file(&path));
     written
         .err()
-        .map(|error| format!("cannot write to {}: {error}", directory.display()))
+        .map(|error| blocked(format!("cannot write to {}: {error}", directory.display())))
 }
 
 /// Counts the polls since the start check last had a good result.
@@ -413,7 +422,7 @@ pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Ou
 mod tests {
     use super::*;
 
-    fn problem(unit: &str, load: &str, active: &str, job_age_s: Option<u64>) -> Option<String> {
+    fn problem(unit: &str, load: &str, active: &str, job_age_s: Option<u64>) -> Option<Reason> {
         let mut graph = StartGraph::default();
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
         for (name, active, required, after, is_member) in [
@@ -482,7 +491,7 @@ mod tests {
         ] {
             let found = problem(unit, load, active, job_age_s);
             assert_eq!(
-                found.as_ref().map(|text| text.contains(unit)),
+                found.as_ref().map(|reason| reason.text.contains(unit)),
                 is_reported.then_some(true),
                 "{unit}: {found:?}"
             );

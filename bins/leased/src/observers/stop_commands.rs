@@ -193,10 +193,7 @@ impl WatchedService {
             hotspare_daemon::shell_quote(marker.display())
         );
         let text = format!("the stop command of {name} {what}; run it manually, then: {clear}");
-        let reason = Reason {
-            effect,
-            ..Reason::new(Cause::StopIncomplete, text)
-        };
+        let reason = Reason::new(Cause::StopIncomplete, text).with_effect(effect);
         // If /run is full, the failed unit is the only record.
         let _ = std::fs::write(&marker, serde_json::json!(reason).to_string());
         Ok(Some(reason))

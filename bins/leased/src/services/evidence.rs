@@ -134,10 +134,10 @@ impl Evidence {
             fault: (crashes.is_loop() && is_down).then_some(Fault::CrashLoop),
             began: crashes.began,
             since: crashes.last,
-            reason: Some(Reason::new(
-                Cause::ServiceFault,
-                crashes.describe(&service.unit),
-            )),
+            reason: Some(
+                Reason::new(Cause::ServiceFault, crashes.describe(&service.unit))
+                    .with_unit(&service.unit),
+            ),
             is_signal: crashes.result == "signal",
         })
     }
@@ -152,7 +152,6 @@ impl Evidence {
     }
 
     fn rate_stall(&self, service: &Service, stall: &Stall, now: Instant) -> Option<Finding> {
-        let text = stall.describe()?;
         let has_died = matches!(stall.symptom, Symptom::Died { .. });
         let is_stopped = matches!(stall.symptom, Symptom::Suspended(_));
         let delay = if has_died {
@@ -190,12 +189,13 @@ impl Evidence {
             Symptom::Starting(Some(_)) => (Some(starting), Cause::ServiceFault),
             _ => (None, Cause::ServiceFault),
         };
+        let reason = stall.reason(cause)?;
         Some(Finding {
             unit: stall.unit.clone(),
             fault,
             began: stall.since,
             since: probed.map_or(stall.progressed, |at| at.max(stall.progressed)),
-            reason: (now - stall.since >= delay).then(|| Reason::new(cause, text)),
+            reason: (now - stall.since >= delay).then_some(reason),
             is_signal: is_stopped,
         })
     }

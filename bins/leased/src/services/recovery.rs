@@ -232,11 +232,7 @@ impl FailureTracker {
             self.last_restart?;
             supervisor.failure_outlook(unit, self.retry_in(view.now)?, &holding, view.instant)
         };
-        Some(Reason {
-            cause: Cause::Backoff,
-            effect: EligibilityImpact::Warning,
-            text,
-        })
+        Some(Reason::new(Cause::Backoff, text).with_effect(EligibilityImpact::Warning))
     }
 
     /// Tells the lease which peers are faulty, and ends this node's backoff if it should try again.

@@ -1,6 +1,7 @@
 //! What is known about a service of a group.
 
 use hotspare_address::queues::Port;
+use hotspare_core::eligibility::{Cause, Reason};
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -154,8 +155,8 @@ impl Stall {
         }
     }
 
-    pub fn describe(&self) -> Option<String> {
-        let (what, command) = match self.symptom {
+    pub fn reason(&self, cause: Cause) -> Option<Reason> {
+        let (what, verb) = match self.symptom {
             Symptom::Hung(port) | Symptom::Suspended(port) => {
                 (format!("hangs: clients wait on {port}"), "restart")
             }
@@ -167,6 +168,8 @@ impl Stall {
             Symptom::Died { .. } => ("is active, but its processes have exited".into(), "restart"),
             Symptom::Occupied | Symptom::Computing | Symptom::UnknownSocket(_) => return None,
         };
-        Some(format!("{0} {what} (systemctl {command} {0})", self.unit))
+        let unit = &self.unit;
+        let reason = Reason::new(cause, format!("{unit} {what}")).with_unit(unit);
+        Some(reason.with_command(format!("systemctl {verb} {unit}")))
     }
 }

@@ -2,10 +2,10 @@
 
 use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
-use crate::legacy::{self, suggested_command};
+use crate::legacy;
 use crate::select;
 use hotspare_config::{Config, Group};
-use hotspare_core::eligibility::Cause;
+use hotspare_core::eligibility::{Cause, Subcause};
 use hotspare_node::active;
 
 pub const SYNC_CONFIG: &str = "run `hotspare config sync --yes` (without SSH or on NixOS: apply the newest configuration on every node)";
@@ -143,7 +143,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         return actions;
     }
 
-    if node.reasons().iter().any(legacy::is_address_conflict) {
+    if node.has_subcause(Subcause::AddressConflict) {
         let lost = select(&excluded_voters(config), |node| config.is_lost(node));
         return vec![match lost.is_empty() {
             true => "remove the address from the other host; if that host has declared \
@@ -187,11 +187,11 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
                 )
             }
             Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
-            Cause::StartBlocked if suggested_command(&reason.text).is_none() => {
+            Cause::StartBlocked if reason.details.command.is_none() => {
                 run_doctor(name) + ", and check `systemctl list-jobs`"
             }
             Cause::ClonedMachine => "power off the cloned machine".into(),
-            _ => format!("on {name}, run `{}`", suggested_command(&reason.text)?),
+            _ => format!("on {name}, run `{}`", reason.details.command?),
         })
     });
 

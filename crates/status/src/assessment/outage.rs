@@ -7,8 +7,8 @@ use crate::select;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Diagnosis, DiagnosisKind};
 use hotspare_config::{FenceProofKind, Group};
-use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::eligibility::Cause;
+use hotspare_core::eligibility::{CandidateCondition, Subcause};
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::status::voter::VotingState;
 use hotspare_ui::format::span;
@@ -371,7 +371,7 @@ fn has_recorded_set(snapshot: &Snapshot, state: &GroupState) -> bool {
     snapshot
         .local_group(&state.group.name)
         .is_some_and(|here| here.quorum && !here.copies.is_empty())
-        && !members.any(|node| node.reasons().iter().any(legacy::is_out_of_sync))
+        && !members.any(|node| node.has_subcause(Subcause::OutOfSync))
 }
 
 /// Returns the ways to recover if no in-sync replica is usable, and nothing otherwise.

@@ -3,10 +3,9 @@
 use super::{advice, outage};
 use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
-use crate::legacy;
 use crate::snapshot::Snapshot;
 use crate::verdict::Diagnosis;
-use hotspare_core::eligibility::{CandidateCondition, Cause};
+use hotspare_core::eligibility::{CandidateCondition, Cause, Subcause};
 use hotspare_ui::format::span;
 
 pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState) -> Vec<Diagnosis> {
@@ -71,12 +70,13 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
                 finding!(PrimaryUnhealthy, "{runs}, but its health is unknown")
             } else if reason.cause == Cause::NotServing {
                 finding!(NotServing, "{runs}, but does not serve its clients")
-            } else if legacy::is_address_conflict(&reason) {
+            } else if reason.has_subcause(Subcause::AddressConflict) {
                 finding!(AddressConflict, "{runs}, which reports a problem")
             } else {
                 finding!(PrimaryUnhealthy, "{runs}, which reports a problem")
             };
             finding.reported = Some(reason.cause);
+            finding.unit.clone_from(&reason.details.unit);
 
             let detail = if name == on {
                 Explanation::Text(reason.text)

@@ -22,10 +22,9 @@ fn a_crash_on_a_pinned_primary_is_not_blamed_on_the_pin() {
     let mut s = healthy();
     report(&mut s, 0).condition = Condition::Incomplete;
     report(&mut s, 0).paused = true;
-    let stopped = Reason::new(
-        Cause::UnitStopped,
-        "a.service is not running (systemctl start a.service)",
-    );
+    let stopped = Reason::new(Cause::UnitStopped, "a.service is not running")
+        .with_unit("a.service")
+        .with_command("systemctl start a.service");
     report(&mut s, 0).reasons = Some(vec![stopped, Reason::new(Cause::Pinned, "pinned")]);
     assert_eq!(
         summary(&s)[1..],
@@ -44,7 +43,7 @@ fn a_crash_on_a_pinned_primary_is_not_blamed_on_the_pin() {
         .reasons
         .as_mut()
         .unwrap()
-        .push(Reason::new(Cause::ServiceFault, "a.service has crashed"));
+        .push(Reason::new(Cause::ServiceFault, "a.service has crashed").with_unit("a.service"));
     assert_eq!(summary(&s)[1], "reason: a.service has crashed");
 }
 
@@ -157,12 +156,8 @@ fn a_common_cause_is_stated_once() {
     let mut s = healthy();
     for node in 0..2 {
         report(&mut s, node).condition = Condition::Unready;
-        reason(
-            &mut s,
-            node,
-            Cause::NotStandby,
-            "it waits for a (systemctl status a)",
-        );
+        let waits = Reason::new(Cause::NotStandby, "it waits for a");
+        reports(&mut s, node, waits.with_command("systemctl status a"));
     }
     assert_eq!(
         summary(&s)[1..],

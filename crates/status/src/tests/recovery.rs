@@ -17,12 +17,11 @@ fn outage() -> Snapshot {
     local_group(&mut s).copies = names(&["alpha"]);
     report(&mut s, 0).heard_ms = 9000;
     report(&mut s, 1).condition = Condition::Unready;
-    reason(
-        &mut s,
-        1,
+    let outdated = Reason::new(
         Cause::Replica,
         "its replica is not in sync (it lacks the latest writes)",
     );
+    reports(&mut s, 1, outdated.with_subcause(Subcause::OutOfSync));
     s
 }
 

@@ -221,7 +221,10 @@ const CASES: &[Case] = &[
         DiagnosisKind::AddressConflict,
         1,
         "power this node off",
-        |s| reason(s, 0, Cause::Address, "address conflict"),
+        |s| {
+            let conflict = Reason::new(Cause::Address, "address conflict");
+            reports(s, 0, conflict.with_subcause(Subcause::AddressConflict))
+        },
     ),
     (
         DiagnosisKind::PrimaryUnhealthy,

@@ -53,20 +53,18 @@ fn is_secondary(assessment: &Assessment, fault: &Diagnosis, reason: &Explanation
         DiagnosisKind::Paused => matches!(reason, Explanation::Text(text) if *text == fault.text),
         _ if is_paused && fault.reported.is_some_and(is_intended) => is_among(&fault.reasons),
         _ if fault.reported == Some(Cause::UnitStopped) => {
-            is_among(&fault.reasons) && has_crashed(assessment, &reason.to_string())
+            is_among(&fault.reasons) && has_crashed(assessment, fault)
         }
         _ => is_among(&fault.details),
     }
 }
 
-/// Returns whether another reason tells why the unit in `stopped` is not running.
-fn has_crashed(assessment: &Assessment, stopped: &str) -> bool {
-    let mut crashes = assessment
-        .faults()
-        .filter(|it| it.reported == Some(Cause::ServiceFault))
-        .flat_map(|it| &it.reasons);
-    crate::legacy::stopped_unit(stopped)
-        .is_some_and(|unit| crashes.any(|crash| crash.to_string().starts_with(unit)))
+/// Returns whether another reason tells why the unit of `stopped` is not running.
+fn has_crashed(assessment: &Assessment, stopped: &Diagnosis) -> bool {
+    stopped.unit.is_some()
+        && assessment
+            .faults()
+            .any(|fault| fault.reported == Some(Cause::ServiceFault) && fault.unit == stopped.unit)
 }
 
 /// Extends `reason` to every node of which one of `all` says the same.
