@@ -2,13 +2,15 @@
 
 use crate::systemd::{self, target_dependencies, unit_name};
 use hotspare_daemon::{notify, say};
-use hotspare_ipc::{Client, ControlReply, ControlRequest};
+use hotspare_ipc::{Client, ControlReply, ControlRequest, NodeStatus};
 use hotspare_os::prelude::*;
 use hotspare_os::systemctl::{self, value};
 use hotspare_os::{files, paths, wait};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// There may be no node that takes over.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs as `ExecStop=` of such a daemon. A restart leaves the groups running, and so does a pause, in which no node
 /// would take over.
@@ -24,8 +26,7 @@ pub fn run(daemon: &str) -> Result<Exit> {
     let volume = daemon
         .strip_prefix("hotspare-replicate@")
         .map(|instance| format!("hotspare-volume@{instance}"));
-    let status = Client::leased().and_then(|mut it| it.call(&ControlRequest::Status));
-    let is_paused = matches!(status, Ok(ControlReply::Status(it)) if it.paused);
+    let is_paused = lease_status().is_some_and(|status| status.paused);
     let mut stopping = Vec::new();
     for group in &groups {
         if let Some(volume) = &volume
@@ -33,9 +34,12 @@ pub fn run(daemon: &str) -> Result<Exit> {
         {
             continue;
         }
-        let Some((gate, is_stopping)) = running_gate(group).filter(|it| it.1 || !is_paused) else {
+        let Some((gate, is_stopping)) = running_gate(group) else {
             continue;
         };
+        if is_paused && !is_stopping {
+            continue;
+        }
         stopping.push((group, gate));
         if !is_stopping {
             say!("{group}: releasing the primary role, because {daemon} is stopping");
@@ -46,9 +50,10 @@ pub fn run(daemon: &str) -> Result<Exit> {
         }
     }
 
+    let released = Vec::from_iter(stopping.iter().map(|(group, _)| *group));
     let have_stopped = wait::until(TIMEOUT, 100, || {
         notify::extend_timeout(Duration::from_secs(10));
-        stopping.retain(|(group, gate)| running_gate(group).is_some_and(|it| it.0 == *gate));
+        stopping.retain(|(group, gate)| running_gate(group).is_some_and(|(now, _)| now == *gate));
         stopping.is_empty()
     });
     ensure!(
@@ -57,9 +62,33 @@ pub fn run(daemon: &str) -> Result<Exit> {
         "the groups have not stopped within five minutes"
     );
     if daemon.starts_with("hotspare-arbiter") {
-        std::thread::sleep(Duration::from_secs(2)); // the successor needs this vote
+        let _ = wait::until(SUCCESSOR_TIMEOUT, 100, || have_successors(&released));
     }
     Ok(Exit::Done)
+}
+
+fn lease_status() -> Option<Box<NodeStatus>> {
+    match Client::leased().and_then(|mut client| client.call(&ControlRequest::Status)) {
+        Ok(ControlReply::Status(status)) => Some(status),
+        _ => None,
+    }
+}
+
+/// Returns whether other nodes serve all of `groups`. Until then, they may need the vote of this one.
+fn have_successors(groups: &[&String]) -> bool {
+    let Some(status) = lease_status() else {
+        return false;
+    };
+    let mut released = status
+        .groups
+        .iter()
+        .filter(|group| groups.contains(&&group.name));
+    released.all(|group| {
+        group
+            .candidates
+            .iter()
+            .any(|other| other.serving == Some(true))
+    })
 }
 
 /// Returns the invocation of the group's gate and whether it has a job, until its stop proof is complete.
