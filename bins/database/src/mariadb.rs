@@ -59,6 +59,8 @@ struct Serving {
 
 pub struct Mariadb {
     instance: Instance,
+    /// The generation that this process has stamped. A stamp of another one can then only come from a dump.
+    stamped: Option<String>,
     client: Option<Client>,
     /// Counts the local sessions. A session never outlives its server.
     sessions: u64,
@@ -89,6 +91,7 @@ impl Mariadb {
     pub fn open(unit: &str) -> Result<Self> {
         Ok(Self {
             instance: Instance::locate(unit)?,
+            stamped: None,
             client: None,
             sessions: 0,
             connection_id: 0,
@@ -590,12 +593,17 @@ impl Adapter for Mariadb {
                 .query(SELECT_STAMP)?
                 .stamp()
                 .is_some_and(|stamp| stamp.generation != *generation);
-            let delete = if abandoned {
-                "DELETE FROM mysql.hotspare_stamp;"
-            } else {
+            let is_loaded = self.stamped.as_ref() == Some(generation);
+            let delete = if !abandoned {
                 ""
+            } else if is_loaded && self.serving()?.wait == Wait::None {
+                self.query(&stamps::void_loaded(generation))?;
+                ""
+            } else {
+                "DELETE FROM mysql.hotspare_stamp;"
             };
             self.query(&format!("BEGIN; {delete} {} COMMIT;", write(false)))?;
+            self.stamped = Some(generation.clone());
         }
         Ok(applied(&self.state()?).count())
     }

@@ -36,11 +36,14 @@ for value in ("4", "2"):
         t.assertEqual([sql(node, "SELECT @@innodb_ft_min_token_size") for node in (alpha, beta)], [value, value])
         t.assertEqual((logged(alpha, "cloning from"), logged(beta, "cloning from")), (0, 1))
 
-# The standby cannot tell this stamp from abandoned data, so it may clone.
-with subtest("another cluster's dump replaces the stamp, and the primary stays"):
-    old = "REPLACE mysql.hotspare_stamp (replicated, generation, number) VALUES (0, 'abc', 1), (1, 'abc', 1)"
-    sql(alpha, f"{old}; DO SLEEP(4); DROP TABLE mysql.hotspare_stamp; DO SLEEP(8)")
+with subtest("another cluster's dump replaces the stamp without a failover or a clone"):
+    for number in (1, 1000000):
+        rows = f"(0, 'abc', {number}), (1, 'abc', {number})"
+        sql(alpha, f"REPLACE mysql.hotspare_stamp (replicated, generation, number) VALUES {rows}; DO SLEEP(8)")
+        db.expect_protected(alpha)
+    sql(alpha, "DROP TABLE mysql.hotspare_stamp; DO SLEEP(8)")
     db.expect_protected(alpha)
+    t.assertEqual((logged(alpha, "cloning from"), logged(beta, "cloning from")), (0, 1))
 
 with subtest("a backup is rolled forward to the time before a mistake"):
     alpha.succeed("mariadb-backup --backup --user=root --target-dir=/srv/backup; mariadb-backup --prepare --target-dir=/srv/backup", timeout=TIMEOUT)

@@ -19,6 +19,15 @@ pub const SELECT_WAITS: &str = "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_wa
     SELECT COUNT(*) > 0 AS locked FROM information_schema.processlist \
     WHERE info LIKE 'REPLACE mysql.hotspare_stamp%' AND state LIKE 'Waiting for%lock';";
 
+/// Returns the statements that void the stamps that a dump has loaded. The standby has received these too and would take
+/// them for abandoned data, so the change is replicated.
+pub fn void_loaded(generation: &str) -> String {
+    format!(
+        "SET sql_log_bin = 1; UPDATE mysql.hotspare_stamp SET generation = '{generation}', number = 0 \
+         WHERE generation <> '{generation}'; SET sql_log_bin = 0;"
+    )
+}
+
 /// Returns the last file of the binary log and its size. `SHOW MASTER STATUS` would wait for blocked commits.
 pub fn log_end(instance: &Instance) -> Result<Option<(PathBuf, u64)>> {
     let size = |log: PathBuf| std::fs::metadata(&log).ok().map(|found| (log, found.len()));
