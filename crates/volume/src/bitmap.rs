@@ -20,6 +20,8 @@ use std::time::Duration;
 pub const HOT_MAX: usize = 32 * 1024;
 /// A page with this many hot extents, an eighth of them, becomes hot as a whole.
 const BUSY_PAGE: usize = 64;
+/// A quarter as many suffice if they were all written within this time, because each has cost a write of the page.
+const BURST: Duration = Duration::from_secs(1);
 /// A write that follows this many hot extents is sequential, and makes [`EXTENTS_AHEAD`] more of them hot.
 const SEQUENCE_MIN: usize = 4;
 const EXTENTS_AHEAD: usize = 16;
@@ -358,7 +360,9 @@ impl DirtyBitmaps {
     fn widen_intent(&mut self, extent: usize, intent: HotExtent) {
         let page = self.shape.extents_of(extent / self.shape.page_extents);
         let count_hot = |extents| self.hot.range::<usize, _>(extents).count();
-        let extents = if count_hot(page.clone()) >= self.busy_page {
+        let is_recent = |(_, hot): &(&usize, &HotExtent)| hot.used + BURST > intent.used;
+        let recent = self.hot.range(page.clone()).filter(is_recent).count();
+        let extents = if count_hot(page.clone()).max(4 * recent) >= self.busy_page {
             page
         } else if count_hot(extent.saturating_sub(SEQUENCE_MIN)..extent) == SEQUENCE_MIN {
             extent..page.end.min(extent + 1 + EXTENTS_AHEAD)
@@ -622,7 +626,7 @@ mod tests {
             block: 512,
             page_extents: 8,
         };
-        let mut bits = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; 8])).with_hot_limits(12, 2);
+        let mut bits = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; 8])).with_hot_limits(12, 8);
         let write = |bits: &mut DirtyBitmaps, at, now| {
             let needs = bits.enter(extent(at), Duration::from_secs(now));
             bits.leave(extent(at));
@@ -649,6 +653,23 @@ mod tests {
             6 * 64,
             "unused extents cool like any other"
         );
+    }
+
+    #[test]
+    fn a_burst_makes_a_page_hot_sooner_than_occasional_writes() {
+        let shape = Geometry {
+            size: 64 * 512 * 512,
+            block: 512,
+            page_extents: 512,
+        };
+        for (interval, page_writes) in [(BURST / 100, 17), (BURST / 10, 65)] {
+            let mut bits = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; 512]));
+            let write = |number: u32| {
+                bits.enter(extent(2 * u64::from(number)), interval * number);
+                write_pages(&mut bits)
+            };
+            assert_eq!((0..256).map(write).sum::<usize>(), page_writes);
+        }
     }
 
     #[test]
