@@ -172,15 +172,8 @@ impl Ring {
                 break;
             };
             let (id, result) = (done.user_data(), done.result());
-            if let Some((batch, parts)) = self.batches.remove(&id) {
-                let length = parts.iter().map(|part| part.iov_len).sum();
-                completions.extend(
-                    batch
-                        .jobs
-                        .iter()
-                        .filter_map(|id| self.finish(*id, result, length)),
-                );
-                self.backlog.complete(&batch);
+            if let Some((batch, _)) = self.batches.remove(&id) {
+                self.finish_batch(&batch, result, completions);
                 has_room = true;
             } else {
                 let length = self.in_flight.get(&id).map_or(0, |job| job.memory().len());
@@ -190,6 +183,15 @@ impl Ring {
         if has_room {
             self.submit();
         }
+    }
+
+    /// Ends all jobs of a merged write alike. After a short write, all of them are repeated.
+    fn finish_batch(&mut self, batch: &Batch, result: i32, completions: &mut Vec<(u64, Outcome)>) {
+        let length = usize::try_from(batch.range.len).expect("batches are small");
+        for id in &batch.jobs {
+            completions.extend(self.finish(*id, result, length));
+        }
+        self.backlog.complete(batch);
     }
 
     /// Ends a job with the `result` of a request that should have transferred `expected` bytes.
@@ -331,6 +333,40 @@ mod tests {
         let written = std::fs::read(file.path()).unwrap();
         for (id, part) in (0..=64).zip(written.chunks(128 << 10)) {
             assert_eq!(part[..length(id)], vec![id; length(id)]);
+        }
+    }
+
+    #[test]
+    fn every_part_of_a_merged_write_shares_its_failure() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(16 << 20).unwrap();
+        let backing = Arc::new(Backing::open(&internal_metadata(file.path())).unwrap());
+        for (result, is_retried) in [(128 << 10, true), (-nix::libc::EIO, false)] {
+            let mut ring = Ring::new(backing.clone()).unwrap();
+            for id in 0..64 {
+                let job = Job::Write {
+                    what: WriteKind::Data,
+                    range: Range {
+                        at: id << 17,
+                        len: 128 << 10,
+                    },
+                    durable: false,
+                    bytes: Some(Arc::new(Buffer::from(vec![1; 128 << 10].as_slice()))),
+                };
+                assert!(ring.enqueue(id, job).is_none());
+            }
+            let mut batches = std::iter::from_fn(|| ring.backlog.issue());
+            let batch = batches.find(|batch| batch.jobs.len() > 1).unwrap();
+
+            let mut ends = Vec::new();
+            ring.finish_batch(&batch, result, &mut ends);
+            assert_eq!(Vec::from_iter(ends.iter().map(|(id, _)| *id)), batch.jobs);
+            for (_, end) in ends {
+                match end {
+                    Outcome::Retry(_) => assert!(is_retried),
+                    Outcome::Done(done) => assert!(done.is_err() && !is_retried),
+                }
+            }
         }
     }
 
