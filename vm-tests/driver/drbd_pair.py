@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import re
+import time
+from collections import Counter
 from functools import partial
 
 import fio
@@ -88,6 +90,25 @@ class DrbdPair:
                     self._postgres(device, "pgbench -qi -s 2 postgres")
                     self._postgres(device, "psql -c CHECKPOINT")
             compare(f"{title} (transactions per second)", {name: partial(self._pgbench, device) for name, device in self.devices.items()})
+            for name, device in self.devices.items():
+                print(f"  {name}: {self._profile(device)}", flush=True)
+
+    def _profile(self, device: str) -> str:
+        """Describes how the primary's only processor spends a pgbench transaction."""
+        before, began = self._processor_times(), time.monotonic()
+        rate = self._pgbench(device)
+        elapsed = time.monotonic() - began
+        spent = self._processor_times() - before
+        return ", ".join(f"{name} {ticks / elapsed / rate * 1e4:.0f} us" for name, ticks in spent.most_common(7))
+
+    def _processor_times(self) -> Counter[str]:
+        """Returns the ticks of 10 ms that the primary has been idle, and that each program and its ended children have run."""
+        idle, *processes = self.alpha.succeed("head -1 /proc/stat; cat /proc/[0-9]*/stat 2>/dev/null || true").splitlines()
+        ticks = Counter({"idle": sum(map(int, idle.split()[4:6]))})
+        for line in processes:
+            name, fields = line[line.index("(") + 1 : line.rindex(")")], line[line.rindex(")") :].split()
+            ticks[name.split("/")[0]] += sum(map(int, fields[12:16]))
+        return ticks
 
     def _iops(self, device: str, options: str) -> float:
         output = self.alpha.succeed(fio.command(f"--filename={device} --direct=1 --ioengine=libaio", options, 2))
