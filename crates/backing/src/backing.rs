@@ -326,6 +326,15 @@ impl Backing {
         }
     }
 
+    /// Returns where a block of metadata is on the disk, if it is internal and shares no sector with another.
+    pub fn direct_meta(&self, at: u64, bytes: &[u8]) -> Option<Range> {
+        let range = Range {
+            at: self.capacity + at,
+            len: bytes.len() as u64,
+        };
+        (self.external.is_none() && self.disk.is_aligned(range)).then_some(range)
+    }
+
     pub fn read(&self, range: Range) -> io::Result<Buffer> {
         self.disk.read(range)
     }

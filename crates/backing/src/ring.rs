@@ -104,6 +104,21 @@ impl Ring {
                     .rw_flags(flags)
                     .build()
             }
+            // A few threads would need a flush for each page. Here the kernel shares one among all that are in flight.
+            Job::Meta { at, bytes } if let Some(range) = backing.direct_meta(*at, bytes) => {
+                let place = buffer
+                    .insert(Buffer::from(bytes.as_slice()))
+                    .bytes()
+                    .as_ptr();
+                opcode::Write::new(
+                    file,
+                    place,
+                    u32::try_from(range.len).expect("pages are small"),
+                )
+                .offset(range.at)
+                .rw_flags(nix::libc::RWF_DSYNC)
+                .build()
+            }
             Job::Flush => opcode::Fsync::new(file).flags(FsyncFlags::DATASYNC).build(),
             _ => return Some(job),
         };
@@ -207,7 +222,8 @@ impl Ring {
             }
             Err(_) => Outcome::Done(Err(io::Error::from_raw_os_error(-result))),
             Ok(length) if length < expected => Outcome::Retry(job),
-            Ok(_) => Outcome::Done(Ok(buffer.map(Arc::new))),
+            Ok(_) if matches!(job, Job::Read(_)) => Outcome::Done(Ok(buffer.map(Arc::new))),
+            Ok(_) => Outcome::Done(Ok(None)),
         };
         Some((id, end))
     }
@@ -337,6 +353,26 @@ mod tests {
     }
 
     #[test]
+    fn internal_metadata_is_written_behind_the_data() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(4 << 20).unwrap();
+        let backing = Arc::new(Backing::open(&internal_metadata(file.path())).unwrap());
+        let mut ring = Ring::new(backing.clone()).unwrap();
+        let bytes = vec![7; 4096];
+        assert!(ring.enqueue(1, Job::Meta { at: 8192, bytes }).is_none());
+        assert!(matches!(
+            completions(&mut ring, 1)[..],
+            [(1, Outcome::Done(Ok(None)))]
+        ));
+
+        let mut page = [0; 4096];
+        file.as_file()
+            .read_exact_at(&mut page, backing.capacity + 8192)
+            .unwrap();
+        assert_eq!(page, [7; 4096]);
+    }
+
+    #[test]
     fn every_part_of_a_merged_write_shares_its_failure() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(16 << 20).unwrap();
@@ -378,16 +414,6 @@ mod tests {
             Backing::open(&internal_metadata(file.path())).unwrap(),
         ))
         .unwrap();
-        assert!(
-            ring.enqueue(
-                1,
-                Job::Meta {
-                    at: 0,
-                    bytes: vec![0; 4096]
-                }
-            )
-            .is_some()
-        );
         assert!(
             ring.enqueue(2, Job::Digest(Range { at: 0, len: 4096 }))
                 .is_some()
