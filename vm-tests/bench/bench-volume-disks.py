@@ -67,6 +67,12 @@ def drops():
     return int(alpha.succeed("journalctl -o cat -u hotspare-replicate@data | grep -c 'out of sync' || true"))
 
 
+def show_journals(kind, *_):
+    """The nodes are off before the runner could show why the benchmark has failed."""
+    for node in (alpha, beta) if kind else ():
+        print(node.execute("journalctl -o short-precise -n 40 -u hotspare-replicate@data")[1], flush=True)
+
+
 with ExitStack() as cleanup:
     disks = Path(tempfile.mkdtemp(dir="/var/tmp"))
     cleanup.callback(shutil.rmtree, disks, ignore_errors=True)
@@ -77,6 +83,7 @@ with ExitStack() as cleanup:
         node.binds.append(f"{disks / node.name}:/srv/disk")
         node.start()
         cleanup.callback(node.crash)
+    cleanup.push(show_journals)
     for node in (alpha, beta):
         node.succeed("printf '[Service]\\nExecStart=sleep infinity\\n' > /etc/systemd/system/user.service; systemctl daemon-reload; systemctl stop hotspare-replicate@data")
         node.succeed(f"hotspare-replicate create data {'--first' * (node is alpha)}; systemctl reset-failed; systemctl start hotspare-replicate@data")
