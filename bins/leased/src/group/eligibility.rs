@@ -102,12 +102,6 @@ impl Eligibility {
         self.reported.insert(caller, reasons);
     }
 
-    /// Returns whether a backup holds a replica, which is then offline without being faulty.
-    fn is_backing_up(&self) -> bool {
-        let mut reasons = self.reported.values().flatten();
-        reasons.any(|reason| reason.cause == Cause::ResourceInUse)
-    }
-
     pub fn record_check(&mut self, caller: Caller, number: usize, failure: Option<String>) {
         self.checks.insert(number, (caller, failure));
     }
@@ -288,9 +282,7 @@ impl GroupDriver {
             let text = format!("backing off for another {} s", left.as_secs() + 1);
             reasons.push(Reason::new(Cause::Backoff, text));
         }
-        if !self.eligibility.is_backing_up() {
-            reasons.extend(self.replica_problem(status, me));
-        }
+        reasons.extend(self.replica_problem(status, me));
         reasons
     }
 

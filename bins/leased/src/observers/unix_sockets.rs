@@ -20,10 +20,10 @@ pub struct UnixListeners {
 impl UnixListeners {
     pub fn scan(&mut self) -> io::Result<()> {
         self.all = queues::unix_listeners()?;
-        let queued = self.all.iter().filter(|it| it.queued > 0).map(|it| {
-            let since = self.queued.get(&it.inode).map(|(since, _)| *since);
+        let queued = self.all.iter().filter(|it| it.queued > 0).map(|socket| {
+            let since = self.queued.get(&socket.inode).map(|(since, _)| *since);
             (
-                it.inode,
+                socket.inode,
                 (since.unwrap_or_else(Instant::now), since.is_some()),
             )
         });

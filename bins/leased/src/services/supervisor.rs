@@ -305,15 +305,13 @@ impl Supervisor {
         self.forget_old_faults(&holding, now);
 
         let mut findings = self.evidence.findings(now);
-        findings.retain(|it| {
-            !holding.is_stopping
-                || self
-                    .evidence
-                    .probe(&it.unit)
-                    .is_none_or(|probe| probe.last_error.is_some())
-        });
         let mut decision = None;
-        if !holding.is_stopping {
+        if holding.is_stopping {
+            findings.retain(|finding| {
+                let probe = self.evidence.probe(&finding.unit);
+                probe.is_none_or(|probe| probe.last_error.is_some())
+            });
+        } else {
             decision = findings
                 .iter()
                 .find_map(|it| self.handle(it, &holding, now))
@@ -323,11 +321,10 @@ impl Supervisor {
 
         self.term.findings = findings;
         self.note_health(&holding, now);
-        self.term.is_on_probation = self.evidence.services.iter().any(|it| {
-            (holding.suspects(&it.unit) && !it.is_forking
-                || it.is_known_server
-                || self.evidence.crashes.contains_key(&it.unit))
-                && it.age(now) < PROBATION
+        self.term.is_on_probation = self.evidence.services.iter().any(|service| {
+            let is_suspect = holding.suspects(&service.unit) && !service.is_forking;
+            let has_crashed = self.evidence.crashes.contains_key(&service.unit);
+            service.age(now) < PROBATION && (is_suspect || service.is_known_server || has_crashed)
         });
         self.term.reasons = self.find_reasons();
         self.term.recoveries = self.find_recoveries(&holding, now);

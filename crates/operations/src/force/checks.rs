@@ -274,17 +274,6 @@ pub fn check_promotion(
         );
     }
 
-    let own = group.candidates.iter().filter(|node| node.name == me);
-    let mut reasons = own.flat_map(|node| &node.reasons).flatten();
-    if let Some(reason) = reasons.find(|it| it.cause == Cause::ResourceInUse) {
-        fail!(
-            TempFail,
-            "cannot promote the replica of {name}: {}",
-            reason.text,
-            help = "Stop that or let it finish, then try again."
-        );
-    }
-
     let is_unusable = |reason: &Reason| crate::legacy::cause(reason, name) == Cause::Replica;
     for node in group
         .candidates

@@ -275,14 +275,6 @@ fn a_usable_in_sync_replica_is_not_discarded() {
 }
 
 #[test]
-fn a_replica_is_not_promoted_during_its_backup() {
-    let (_, mut seen) = observe(THREE, "alpha witness");
-    let backup = Reason::new(Cause::ResourceInUse, "a backup is running");
-    group(&mut seen).candidates[0].reasons = Some(vec![backup]);
-    expect(promote(&mut seen, None), "a backup is running");
-}
-
-#[test]
 fn a_manual_primary_can_drop_its_dead_standby_while_it_serves() {
     let manual = include_str!("../../../../../kdl-examples/manual-pair.kdl");
     for (text, answering, outcome) in [
