@@ -16,6 +16,7 @@ SIZE = int(os.environ.get("GIB", "6")) << 30
 SLOWER = int(os.environ.get("SLOWER", "1"))
 LIMITS = {"cloud": (125 << 20, 3000), "low-iops": (150 << 20, 150), "sd-card": (20 << 20, 300)}  # bytes and operations a second
 IN_SYNC = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 1'"
+FUSE_CONTROL = "/sys/fs/fuse/connections"
 ROUNDS = int(os.environ.get("SAMPLES") or "3")
 COMMIT = "--rw=write --bs=8k --iodepth=1 --fsync=1"
 JOBS = {
@@ -58,6 +59,8 @@ def make_disk(path):
     while not os.path.getsize(f"{path}.slow"):
         assert daemon.poll() is None
         time.sleep(0.1)
+    # QEMU 7.2 stores wrong data if a FUSE request arrives while it throttles a write.
+    Path(f"{FUSE_CONTROL}/{os.minor(os.stat(f'{path}.slow').st_dev)}/max_background").write_text("1")
     loop = sh(f"losetup -f --show --direct-io=on {path}.slow")
     sh(f"mount {loop} {path}; losetup -d {loop}")
     cleanup.callback(sh, f"umount -l {path}")
@@ -76,8 +79,12 @@ def show_journals(kind, *_):
 with ExitStack() as cleanup:
     disks = Path(tempfile.mkdtemp(dir="/var/tmp"))
     cleanup.callback(shutil.rmtree, disks, ignore_errors=True)
+    if not os.path.ismount(FUSE_CONTROL):
+        sh(f"mount -t fusectl none {FUSE_CONTROL}")
     for name in ("alpha", "beta", "plain"):
         make_disk(disks / name)
+    plain = f"--ioengine=libaio --direct=1 --filename={disks}/plain/data.img"
+    run(plain, "--rw=write --bs=1m --iodepth=32 --verify=crc32c --verify_state_save=0", "--size=64m")
     witness.start()
     for node in (alpha, beta):
         node.binds.append(f"{disks / node.name}:/srv/disk")
@@ -92,7 +99,6 @@ with ExitStack() as cleanup:
     alpha.wait_until_succeeds(IN_SYNC, timeout=900)
     print(f"RESULT {KIND}, first sync of zeros: {(SIZE >> 20) / (time.monotonic() - began):.0f} MiB/s", flush=True)
     volume = f"--ioengine=nbd --uri='nbd+unix:///?socket=/proc/{alpha.leader}/root/run/hotspare-replicate/data.nbd'"
-    plain = f"--ioengine=libaio --direct=1 --filename={disks}/plain/data.img"
 
     for name, job in JOBS.items():
         rounds = [(run(volume, job), run(plain, job.replace("--fsync", "--fdatasync"))) for _ in range(ROUNDS)]
