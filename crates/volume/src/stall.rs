@@ -17,6 +17,8 @@ const BUSY_FACTOR: u32 = 10;
 const IDLE_ALLOWANCE: Duration = Duration::from_secs(120);
 /// A disk is under load once this many blocks have been written to it without a flush.
 const LOAD_BLOCKS: u64 = 16;
+/// It also is with this many outstanding operations of any size.
+const LOAD_OPERATIONS: usize = 16;
 
 /// A standby's sign that its disk is busy. No write has this number, so earlier releases ignore it.
 pub(crate) const STILL_WORKING: ToPrimary = ToPrimary::Wrote { number: 0 };
@@ -45,6 +47,9 @@ impl DiskProgress {
 
     pub(crate) fn start(&mut self, id: u64, now: Duration) {
         self.started.insert(id, now);
+        if self.started.len() >= LOAD_OPERATIONS {
+            self.loaded_at = Some(now);
+        }
     }
 
     /// Counts a write or the oldest operation as progress. Other reads also complete on a frozen file system.
@@ -131,6 +136,12 @@ impl Volume {
         if is_loaded && is_late && self.now + grace < deadline {
             self.answer(link.session, STILL_WORKING);
         }
+    }
+
+    /// Returns the number of outstanding operations of the local disk.
+    #[must_use]
+    pub fn disk_queue_length(&self) -> usize {
+        self.disk.started.len()
     }
 
     /// Whether this primary is about to give up on its disk, and needs [`crate::Input::MayFailOver`].

@@ -43,7 +43,10 @@ impl Engine {
             DiskTask::Flush => Operation::Flush,
             _ => return,
         };
-        self.quality.timer.start(self.now(), id.0, operation);
+        let queued = self.volume.disk_queue_length();
+        self.quality
+            .timer
+            .start(self.now(), id.0, operation, queued);
     }
 
     /// Returns the typical write latency of a replica's disk, if it is known.

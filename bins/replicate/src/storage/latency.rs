@@ -20,22 +20,23 @@ pub enum Operation {
 /// Times one operation of each kind at a time, which needs neither an allocation nor a clock reading of its own.
 #[derive(Default)]
 pub struct WriteTimer {
-    /// The job that is being timed, and its start.
-    pending: [Option<(u64, Duration)>; 2],
+    /// The job that is being timed, its start, and the length of the disk's queue with it.
+    pending: [Option<(u64, Duration, usize)>; 2],
     /// The sum of the latencies since the last sample in microseconds, and the sum of their squares.
     sum: u128,
     squares: u128,
 }
 
 impl WriteTimer {
-    pub fn start(&mut self, now: Duration, id: u64, operation: Operation) {
-        self.pending[operation as usize].get_or_insert((id, now));
+    pub fn start(&mut self, now: Duration, id: u64, operation: Operation, queued: usize) {
+        self.pending[operation as usize].get_or_insert((id, now, queued.max(1)));
     }
 
     pub fn finish(&mut self, now: Duration, id: u64) {
         for pending in &mut self.pending {
-            if let Some((_, started)) = pending.take_if(|(timed, _)| *timed == id) {
-                let latency = now.saturating_sub(started).as_micros().max(1);
+            if let Some((_, started, queued)) = pending.take_if(|(timed, ..)| *timed == id) {
+                // Under load, the whole queue forms at the slowest disk, however little slower that is.
+                let latency = (now.saturating_sub(started).as_micros() / queued as u128).max(1);
                 self.sum += latency;
                 self.squares += latency * latency;
             }
@@ -79,11 +80,19 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
+    fn waiting_in_a_queue_is_not_latency() {
+        let mut timer = WriteTimer::default();
+        timer.start(Duration::ZERO, 1, Operation::Write, 128);
+        timer.finish(MS * 30 * 128, 1);
+        assert_eq!(timer.take_sample(), Some(MS * 30));
+    }
+
+    #[test]
     fn cached_writes_do_not_hide_a_slow_flush() {
         let mut timer = WriteTimer::default();
-        timer.start(Duration::ZERO, 1000, Operation::Flush);
+        timer.start(Duration::ZERO, 1000, Operation::Flush, 1);
         for id in 0..100 {
-            timer.start(MS * id, id.into(), Operation::Write);
+            timer.start(MS * id, id.into(), Operation::Write, 1);
             timer.finish(MS * (id + 1), id.into());
         }
         timer.finish(MS * 900, 1000);

@@ -142,6 +142,20 @@ fn a_standby_under_load_gets_the_disk_timeout() {
 }
 
 #[test]
+fn many_small_writes_are_a_load_too() {
+    let mut harness = stalled_standby(4096);
+    for tag in 2..=16 {
+        let range = range(tag * 4096, 4096);
+        harness.submit(Request {
+            range,
+            ..write(tag)
+        });
+    }
+    harness.run(4700);
+    assert!(!is_dropped(&harness));
+}
+
+#[test]
 fn a_standby_that_is_silent_or_not_under_load_gets_only_the_grace_period() {
     for (len, is_connected) in [(4096, true), (2 << 20, false)] {
         let mut harness = stalled_standby(len);
