@@ -36,7 +36,10 @@ with subtest("a second service needs a group of its own"):
     refuse(alpha, f"{SETUP} --hostname app", 'lacks `hostname "app"`')
     refuse(alpha, f"{SETUP} --group again", "already belongs")
     beta.succeed("systemctl start nginx")
-    refuse(alpha, f"{BROKER} --unit nginx.service", "nginx.service runs only elsewhere")
+    for node in (alpha, beta):
+        node.copy_text("/etc/systemd/system/cache.service", "[Service]\nExecStart=sleep infinity\n")
+    alpha.succeed("systemctl start cache")
+    refuse(alpha, f"{NODES} --group web --unit cache.service --unit nginx.service --data /var/www --size 40M", "nginx.service runs only elsewhere")
     t.assertIn("hotspare rehearse web", run(alpha, WEB))
     witness.succeed("curl -sf -m 10 vip/who")
     t.assertIn("Group web already exists", run(alpha, WEB))

@@ -8,6 +8,7 @@ from machine import until
 from volumes import make_copies, nothing_is_lost, wait_equal, wait_writes
 
 NETWORK_OF_LINK = {"192.0.2.2": 1, "198.51.100.2": 2}
+LOSSY = "loses about"
 
 
 def network_in_use() -> int:
@@ -18,7 +19,10 @@ def network_in_use() -> int:
 
 def expect_move(network: int, problem: str) -> None:
     assert until(lambda: network_in_use() == 3 - network or None, 120, 1), f"replication stayed on network {network}"
-    log.info(beta.wait_until_succeeds(f"hotspare status | grep 'volume data changed links because link .* {problem}'", timeout=60))
+    # A few losses in a row stall the connection, which then reconnects over the other link before this one is rated.
+    has_stalled = problem == LOSSY and alpha.execute("journalctl -u hotspare-replicate@data -g 'not responding; disconnected'")[0] == 0
+    notice = "link" if has_stalled else "volume data changed links because link"
+    log.info(beta.wait_until_succeeds(f"hotspare status | grep '{notice} .* {problem}'", timeout=60))
     wait_writes(alpha)
 
 
@@ -47,7 +51,7 @@ with subtest("a link that loses packets in one direction"):
         wait_equal(alpha, beta)
     network = network_in_use()
     with lossy_ports([alpha], network, 8, ("iifname",)):
-        expect_move(network, "loses about")
+        expect_move(network, LOSSY)
 
 with subtest("the standby has every write"):
     wait_equal(alpha, beta)
