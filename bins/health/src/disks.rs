@@ -11,6 +11,9 @@ const SLOW: u64 = 100;
 const VERY_SLOW: u64 = 1000;
 /// The minimum number of requests for a meaningful mean.
 const REQUESTS: u64 = 10;
+/// A disk is only busy, however long its queue is, if it completes this many requests or sectors in a second of work.
+const BUSY_REQUESTS: u64 = 20;
+const BUSY_SECTORS: u64 = 8192;
 
 /// Compares each disk's counters with the previous sample.
 pub struct DiskMonitor {
@@ -24,6 +27,9 @@ pub struct DiskMonitor {
 struct IoCounters {
     done: u64,
     ms: u64,
+    sectors: u64,
+    /// The time with at least one request in flight.
+    working_ms: u64,
     /// Requests in flight.
     in_flight: u64,
     errors: u64,
@@ -132,17 +138,17 @@ impl IoCounters {
             .split_whitespace()
             .map_while(|word| word.parse().ok())
             .collect();
-        let [reads, _, _, read_ms, writes, _, _, write_ms, in_flight, ..] = numbers.as_slice()
-        else {
-            return None;
-        };
+        let (&[reads, _, read_sectors, read_ms], rest) = numbers.split_first_chunk()?;
+        let &[writes, _, written_sectors, write_ms, in_flight, working_ms] = rest.first_chunk()?;
         let errors = errors
             .strip_prefix("0x")
             .and_then(|hex| u64::from_str_radix(hex, 16).ok());
         Some(IoCounters {
-            done: reads.checked_add(*writes)?,
-            ms: read_ms.checked_add(*write_ms)?,
-            in_flight: *in_flight,
+            done: reads.checked_add(writes)?,
+            ms: read_ms.checked_add(write_ms)?,
+            sectors: read_sectors.checked_add(written_sectors)?,
+            working_ms,
+            in_flight,
             errors: errors.unwrap_or_default(),
         })
     }
@@ -161,7 +167,11 @@ fn evaluate(disk: &str, before: IoCounters, now: IoCounters) -> Option<Finding> 
         .checked_div(done)
         .filter(|_| done >= REQUESTS)
         .unwrap_or_default();
-    if mean >= SLOW {
+    let working_ms = now.working_ms.checked_sub(before.working_ms)?;
+    let per_second = |count: u64| count.saturating_mul(1000) / working_ms.max(1);
+    let is_busy = per_second(done) >= BUSY_REQUESTS
+        || per_second(now.sectors.checked_sub(before.sectors)?) >= BUSY_SECTORS;
+    if mean >= SLOW && !is_busy {
         return Some(graded(
             mean >= VERY_SLOW,
             disk,
@@ -181,7 +191,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     fn stat(reads: u64, ms: u64, in_flight: u64) -> String {
-        format!("{reads:8} 0 0 {ms:8} 0 0 0 0 {in_flight:8} 5 5 0 0 0 0\n")
+        format!("{reads:8} 0 0 {ms:8} 0 0 0 0 {in_flight:8} {ms} 5 0 0 0 0\n")
     }
 
     #[test]
@@ -212,13 +222,25 @@ mod tests {
     }
 
     #[test]
+    fn a_long_queue_is_not_a_failing_disk() {
+        let grade = |writes: u64, sectors: u64| {
+            let stat = format!("0 0 0 0 {writes} 0 {sectors} {} 128 10000 0", writes * 4000);
+            let now = IoCounters::parse(&stat, "").unwrap();
+            evaluate("sda", IoCounters::default(), now).map(|finding| finding.grade)
+        };
+        assert_eq!(grade(300, 2400), None, "random writes");
+        assert_eq!(grade(100, 204_800), None, "large writes");
+        assert_eq!(grade(100, 800), Some(Grade::Bad));
+    }
+
+    #[test]
     fn ignores_malformed_counters() {
         for malformed in [
             "",
             "1 2 3",
             "x 0 0 0 0 0 0 0 0",
             "-1 0 0 0 0 0 0 0 0",
-            "18446744073709551615 0 0 0 1 0 0 0 0",
+            "18446744073709551615 0 0 0 1 0 0 0 0 0 0",
         ] {
             assert_eq!(IoCounters::parse(malformed, ""), None, "{malformed:?}");
         }
