@@ -97,7 +97,7 @@ bench: labtools  ## Compare failover times with keepalived on an idle machine: R
 bench-volume: vmtools ## Compare volumes with DRBD 8.4 and QEMU, and time their takeover, on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-volume bench-volume-ublk bench-volume-latency bench-volume-sync bench-volume-host bench-volume-disks bench-volume-cloud bench-volume-spread bench-volume-size bench-resync bench-backup bench-takeover bench-takeover-vm
 	for disk in low-iops host; do SAMPLES=$(RUNS) DISK=$$disk vm-tests/run bench-volume-disks || exit; done
-	SAMPLES=$(RUNS) SLOWER=5 vm-tests/run bench-volume-disks
+	for disk in cloud low-iops; do SAMPLES=$(RUNS) DISK=$$disk GIB=2 SLOWER=5 vm-tests/run bench-volume-disks || exit; done
 bench-patroni: labtools ## Compare PostgreSQL failover with Patroni on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-patroni
 bench-pgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2

@@ -107,6 +107,10 @@ with ExitStack() as cleanup:
         print(f"RESULT {KIND}, {name}: {ours:.0f} against {theirs:.0f} IOPS, {ratio:.2f}", flush=True)
 
     usual = run(volume, COMMIT)
+    beta.succeed(f"systemd-run -u dump dd if=/dev/zero of=/srv/disk/dump bs=1M count={1000 // SLOWER} conv=fsync")
+    beside = run(volume, COMMIT, "--runtime=10 --time_based")
+    print(f"RESULT {KIND}, commits beside a dump on the standby: {beside / usual:.2f} of the usual rate", flush=True)
+    beta.wait_until_fails("systemctl is-active dump", timeout=120)
     alpha.succeed("systemd-run hotspare-replicate verify data")
     print(f"RESULT {KIND}, commits during a verification: {run(volume, COMMIT) / usual:.2f} of the usual rate", flush=True)
     t.assertEqual(drops(), 0, "the standby was dropped")

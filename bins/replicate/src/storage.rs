@@ -1,5 +1,6 @@
 //! A replica's storage: the backing disk, the metadata, and their creation.
 
+mod activity;
 mod adopt;
 pub mod crash_record;
 pub mod create;

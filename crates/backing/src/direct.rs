@@ -35,7 +35,7 @@ const ZERO_CHUNK: u64 = 64 << 10;
 /// A backing device or file that is accessed without the page cache.
 pub struct DirectFile {
     file: File,
-    is_device: bool,
+    pub(crate) is_device: bool,
     /// Whether the file was fully allocated when it was opened. A discard then keeps its space reserved.
     is_reserved: bool,
     /// Whether the file is on tmpfs.
@@ -225,6 +225,17 @@ impl DirectFile {
             fs::read_to_string(format!("{device}{up}/queue/discard_max_bytes")).ok()
         });
         limit.is_some_and(|limit| limit.trim() != "0")
+    }
+
+    /// Returns the sysfs file with the I/O counters of the device, or of the one that holds the file system.
+    pub fn counters_path(&self) -> io::Result<String> {
+        let file = self.file.metadata()?;
+        let device = if self.is_device {
+            file.rdev()
+        } else {
+            file.dev()
+        };
+        Ok(format!("{}/stat", sysfs_directory(device)))
     }
 
     /// Returns the current size in bytes.

@@ -5,7 +5,7 @@ use crate::backlog::{BULK_MIN, Backlog, Batch};
 use crate::buffer::{Buffer, Shared};
 use crate::job::Job;
 use hotspare_volume::WriteKind;
-use io_uring::squeue::Entry;
+use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{IoUring, opcode};
 use nix::libc::iovec;
@@ -50,6 +50,7 @@ pub enum Outcome {
 pub struct Ring {
     ring: IoUring,
     backing: Arc<Backing>,
+    write_flags: Flags,
     in_flight: HashMap<u64, InFlight>,
     backlog: Backlog,
     /// The bulk writes that the disk has, by their first job.
@@ -58,9 +59,17 @@ pub struct Ring {
 
 impl Ring {
     pub fn new(backing: Arc<Backing>) -> io::Result<Ring> {
+        // A file system can block the submitter of a write until its journal or the disk's queue has room. The engine
+        // would be silent meanwhile, so the kernel's workers start these writes.
+        let write_flags = if backing.disk().is_device {
+            Flags::empty()
+        } else {
+            Flags::ASYNC
+        };
         Ok(Ring {
             ring: IoUring::new(ENTRIES)?,
             backing,
+            write_flags,
             in_flight: HashMap::new(),
             backlog: Backlog::default(),
             batches: HashMap::new(),
@@ -103,6 +112,7 @@ impl Ring {
                     .offset(range.at)
                     .rw_flags(flags)
                     .build()
+                    .flags(self.write_flags)
             }
             // A few threads would need a flush for each page. Here the kernel shares one among all that are in flight.
             Job::Meta { at, bytes } if let Some(range) = backing.direct_meta(*at, bytes) => {
@@ -118,6 +128,7 @@ impl Ring {
                 .offset(range.at)
                 .rw_flags(nix::libc::RWF_DSYNC)
                 .build()
+                .flags(self.write_flags)
             }
             Job::Flush => opcode::Fsync::new(file).flags(FsyncFlags::DATASYNC).build(),
             _ => return Some(job),
@@ -145,7 +156,8 @@ impl Ring {
         let file = Fd(self.backing.disk().file().as_raw_fd());
         let count = u32::try_from(parts.len()).expect("batches are small");
         let entry = opcode::Writev::new(file, parts.as_ptr(), count).offset(batch.range.at);
-        assert!(self.push(&entry.build().user_data(batch.jobs[0])));
+        let entry = entry.build().flags(self.write_flags);
+        assert!(self.push(&entry.user_data(batch.jobs[0])));
         self.batches.insert(batch.jobs[0], (batch, parts));
     }
 

@@ -60,6 +60,11 @@ impl DiskProgress {
         self.started.remove(&id);
     }
 
+    /// Counts the work of other programs on the same disk as both load and progress.
+    pub(crate) fn note_busy(&mut self, now: Duration) {
+        (self.loaded_at, self.advanced_at) = (Some(now), now);
+    }
+
     pub(crate) fn restart(&mut self, now: Duration) {
         self.started.values_mut().for_each(|started| *started = now);
     }

@@ -4,7 +4,7 @@ use super::Engine;
 use super::ids::{SessionId, TaskId};
 use crate::control::ReplicaStatus;
 use crate::net::link_choice::MEMORY;
-use crate::storage::latency::{LatencyHistory, Operation, WriteTimer, is_slow};
+use crate::storage::latency::{LatencyHistory, Operation, SLOW_MIN, WriteTimer, is_slow};
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_ipc::ControlRequest;
@@ -86,7 +86,12 @@ impl Engine {
     /// Takes the samples of the last second and reports the findings.
     pub(super) fn assess_quality(&mut self, peers: &[ReplicaStatus]) {
         let now = self.now();
-        let sample = self.quality.timer.take_sample();
+        let mut sample = self.quality.timer.take_sample();
+        if self.disk.sample_activity() {
+            self.handle(Input::DiskIsBusy);
+            // A long wait for a busy disk does not show that it is slow.
+            sample = sample.filter(|latency| *latency < SLOW_MIN);
+        }
         let mut samples = std::mem::take(&mut self.quality.reports);
         // A resync gives a disk more work than the others have.
         samples.retain(|node, _| {

@@ -3,6 +3,7 @@
 
 use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
+use crate::storage::activity::DiskActivity;
 use crate::storage::saved::SavedVersions;
 use crate::storage::snapshot::{Snapshot, SnapshotReader};
 use crate::threads;
@@ -47,6 +48,7 @@ pub struct Disk {
     /// During a drill, jobs are held in `waiting` until this instant.
     stalled: Option<Instant>,
     waiting: Vec<(u64, Job)>,
+    activity: DiskActivity,
 }
 
 impl Disk {
@@ -94,6 +96,7 @@ impl Disk {
             completions: Vec::new(),
             stalled: None,
             waiting: Vec::new(),
+            activity: DiskActivity::default(),
         })
     }
 
@@ -115,6 +118,12 @@ impl Disk {
     /// Returns whether the backing supports discard.
     pub fn trims(&self) -> bool {
         self.backing.disk().discards
+    }
+
+    /// Returns whether the disk was busy since the last call. During a drill it is not, because it must seem to hang.
+    pub fn sample_activity(&mut self) -> bool {
+        let counters = self.backing.disk().counters_path();
+        counters.is_ok_and(|path| self.activity.sample(path.as_ref())) && self.stalled.is_none()
     }
 
     /// Holds back new jobs for `span`.

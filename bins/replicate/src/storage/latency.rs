@@ -7,7 +7,7 @@ use std::time::Duration;
 const SAMPLES: usize = 9;
 const SAMPLE_LIFETIME: Duration = Duration::from_secs(600);
 /// A disk is slow if it takes at least this long, and [`SLOW_FACTOR`] times as long as another replica's.
-const SLOW_MIN: Duration = Duration::from_millis(100);
+pub const SLOW_MIN: Duration = Duration::from_millis(100);
 const SLOW_FACTOR: u32 = 10;
 
 /// The operations that are timed independently, so that many writes cannot hide a few flushes.

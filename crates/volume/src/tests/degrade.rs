@@ -223,6 +223,29 @@ fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
 }
 
 #[test]
+fn a_slow_resync_throttles_discards() {
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.run(2200);
+    harness.sets(1, &[A], &[A]);
+    harness.submit(write(0));
+    harness.stalled.insert(B);
+    harness.connect();
+    let op = Op::Write {
+        what: WriteKind::Discard,
+        durable: false,
+    };
+    for tag in 1..=100 {
+        let range = range(0, SIZE);
+        harness.submit(Request { tag, op, range });
+    }
+    assert_eq!(harness.completed.len(), 1 + 8);
+
+    harness.release(B);
+    assert_eq!(harness.completed.len(), 101);
+}
+
+#[test]
 fn an_unresponsive_replica_is_disconnected() {
     let mut harness = Harness::both();
     harness.stalled.insert(B);

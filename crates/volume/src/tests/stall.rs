@@ -156,6 +156,19 @@ fn many_small_writes_are_a_load_too() {
 }
 
 #[test]
+fn a_disk_that_works_for_other_programs_does_not_hang() {
+    for (mut harness, node) in [(stalled_primary(), A), (stalled_standby(4096), B)] {
+        for _ in 0..12 {
+            harness.run(1000);
+            harness.input(node, Input::DiskIsBusy);
+        }
+        assert!(!has_given_up(&harness) && !is_dropped(&harness));
+        harness.run(5200);
+        assert!(has_given_up(&harness) || is_dropped(&harness));
+    }
+}
+
+#[test]
 fn a_standby_that_is_silent_or_not_under_load_gets_only_the_grace_period() {
     for (len, is_connected) in [(4096, true), (2 << 20, false)] {
         let mut harness = stalled_standby(len);
