@@ -37,6 +37,14 @@ impl Peer {
 }
 
 impl Primary {
+    /// Counts a request as use until it completes, unless it waits for a resync. Otherwise, a resync that delays
+    /// requests would take the volume for idle and keep delaying them.
+    pub(crate) fn note_requests_in_flight(&mut self, me: NodeId, now: Duration) {
+        if self.requests() > self.queue.len() && !self.is_frozen(me) {
+            self.last_request_at = now;
+        }
+    }
+
     /// Whether applications are using the volume, so that a resync or a verification should make way.
     fn is_in_use(&self, now: Duration) -> bool {
         now.saturating_sub(self.last_request_at) < BUSY_FOR && !self.is_throttled()

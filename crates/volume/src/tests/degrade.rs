@@ -1,6 +1,7 @@
 //! R2, R5, D3, D4: losing and regaining a replica.
 
 use super::*;
+use crate::volume::Role;
 
 fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::from_nodes(nodes.iter().copied()).unwrap()
@@ -180,6 +181,26 @@ fn a_resync_rests_during_the_applications_turn_and_continues_once_they_are_idle(
     assert!(!harness.copies[&A].is_joined(B));
     harness.run(100);
     assert!(harness.copies[&A].is_joined(B));
+}
+
+#[test]
+fn a_slow_request_keeps_the_volume_in_use_unless_it_waits_for_the_resync() {
+    for (is_standby_required, depth) in [(false, 1), (true, 8)] {
+        let mut harness = Harness::both();
+        harness.stalled.insert(A);
+        harness.submit(read(1));
+        harness.stalled.remove(&A);
+        harness.disconnect();
+        if !is_standby_required {
+            harness.run(2200);
+            harness.sets(1, &[A], &[A]);
+        }
+        harness.run(100);
+        let Role::Primary(primary) = &harness.copies[&A].role else {
+            panic!("A is primary");
+        };
+        assert_eq!(primary.background_depth(harness.now, 8).max(1), depth);
+    }
 }
 
 #[test]

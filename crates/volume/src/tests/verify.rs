@@ -76,20 +76,16 @@ fn a_block_is_not_hashed_during_a_write() {
     harness.stalled.insert(A);
     harness.submit(write(1));
     harness.input(A, Input::Verify);
+    harness.run(100);
     assert_eq!(
         harness.copies[&A].verifying(),
         Some((1, 64)),
-        "it makes way for the write"
+        "it makes way until the write completes"
     );
-    harness.run(100);
-    assert!(!digested(&harness, A, 0) && digested(&harness, A, 65536));
-    assert_eq!(
-        harness.copies[&A].verifying(),
-        Some((2, 64)),
-        "two at a time"
-    );
+    assert!(!digested(&harness, A, 0));
     harness.release(A);
     assert!(digested(&harness, A, 0));
+    harness.run(100);
     assert!(harness.happened(|event| *event
         == Event::Verified {
             compared: 64,
