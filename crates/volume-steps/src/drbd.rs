@@ -4,6 +4,7 @@ use crate::context::LocalVolume;
 use crate::{disk, probe, sandbox};
 use hotspare_backing::external::ExternalMetadata;
 use hotspare_backing::offline;
+use hotspare_node::control;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, wait};
 use hotspare_protocol::adoption::{DrbdMount, DrbdResource, DrbdStep};
@@ -248,10 +249,13 @@ fn has_metadata(drbdadm: Drbdadm<'_>, name: &str) -> Result<bool> {
 fn convert(drbdadm: Drbdadm<'_>, local: &LocalVolume, first: bool) -> Result {
     let path = local.backing()?;
     let name = resource_on(drbdadm, path)?;
+    // DRBD's tools cannot open a disk that the replica's daemon is already using.
+    let is_served = control::volume_status(&local.volume.name).is_ok()
+        && probe::ensure_no_writer(path).is_err();
     // A replica beside valid metadata of DRBD is left from an earlier adoption.
     let is_drbd = match &name {
-        Some(name) => has_metadata(drbdadm, name)?,
-        None => false,
+        Some(name) if !is_served => has_metadata(drbdadm, name)?,
+        _ => false,
     };
     if !is_drbd && probe::survey(local)?.replica.is_some() {
         return Ok(());
