@@ -20,6 +20,13 @@ def says(node, what: str) -> None:
     node.wait_until_succeeds(f"journalctl -b -o cat -u hotspare-replicate@data | grep '{what}'", timeout=SLOW)
 
 
+def take_back() -> None:
+    """alpha learns from the voters that it is in sync, a little later than beta."""
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E '^  in sync .*alpha'", timeout=SLOW)
+    alpha.succeed("hotspare switchover")
+    alpha.wait_for_unit("cluster-up.service", timeout=SLOW)
+
+
 for node in (witness, alpha, beta):
     node.start()
 for node in (alpha, beta):
@@ -56,8 +63,7 @@ with subtest("it answers again: it gets what it missed, and leads again when som
     alpha.succeed("dmsetup resume data")
     wait_equal(beta, alpha, ready=False, timeout=SLOW)  # not by itself, for a minute
     t.assertEqual(alpha.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
-    alpha.succeed("hotspare switchover")
-    alpha.wait_for_unit("cluster-up.service", timeout=SLOW)
+    take_back()
     wait_equal(alpha, beta, timeout=SLOW)
     wait_writes(alpha, SLOW)
 
@@ -72,6 +78,5 @@ with subtest("and back"):
     disk(alpha, GOOD)
     wait_equal(beta, alpha, ready=False, timeout=SLOW)
     number = wait_writes(beta, SLOW)
-    alpha.succeed("hotspare switchover")
-    alpha.wait_for_unit("cluster-up.service", timeout=SLOW)
+    take_back()
     nothing_is_lost(alpha, number)
