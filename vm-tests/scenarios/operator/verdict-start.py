@@ -124,6 +124,8 @@ with subtest("a fault that the running service does not notice counts before and
     alpha.succeed("hotspare switchover")
     alpha.fail("hotspare status")
     expect_fault("alpha: nginx.service: cannot start")
+    # Until alpha's next report, beta has the one that alpha sent as primary.
+    beta.wait_until_succeeds("""(hotspare status --json || true) | jq -e '.. | objects | select(.name == "alpha") | .reasons[]? | select(.cause == "unhealthy")'""")
     for node in (beta, alpha):
         screen = node.fail(switchover_on_terminal(r"printf '\003'"))
         t.assertRegex(screen, r"(?s)alpha is unhealthy: nginx.service: cannot start.*Ctrl-C to cancel")
