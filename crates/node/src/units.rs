@@ -29,9 +29,22 @@ pub fn restarts(units: &[String]) -> u64 {
 }
 
 /// Lists the running units that must stop for `units` to stay stopped: those themselves, the sockets and timers that
-/// trigger them, and the units that systemd stops with them.
+/// trigger them, the services that they activate, and the units that systemd stops with them.
 pub fn running_with_dependents(units: &[String]) -> Vec<String> {
-    let mut all = units.to_vec();
+    let mut all = Vec::new();
+    for unit in units {
+        let mut activated = Vec::new();
+        if unit.ends_with(".socket") || unit.ends_with(".path") {
+            activated = Unit::read(unit).unwrap_or_default().list(&["Triggers"]);
+        }
+        // The service comes first, so that a stop in reverse order cannot activate it again.
+        for name in activated.into_iter().chain([unit.clone()]) {
+            if !all.contains(&name) {
+                all.push(name);
+            }
+        }
+    }
+
     let mut next = 0;
     while let Some(unit) = all.get(next) {
         let related = Unit::read(unit).unwrap_or_default().list(&[
