@@ -7,6 +7,15 @@ fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::from_nodes(nodes.iter().copied()).unwrap()
 }
 
+/// Returns a primary that continues without its disconnected standby.
+fn degraded() -> Harness {
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.run(2200);
+    harness.sets(1, &[A], &[A]);
+    harness
+}
+
 #[test]
 fn writes_are_suspended_until_the_voters_remove_a_lost_replica() {
     let mut harness = Harness::both();
@@ -172,10 +181,7 @@ fn a_removed_replica_rejoins_after_resync_and_flush() {
 
 #[test]
 fn a_resync_rests_during_the_applications_turn_and_continues_once_they_are_idle() {
-    let mut harness = Harness::both();
-    harness.disconnect();
-    harness.run(2200);
-    harness.sets(1, &[A], &[A]);
+    let mut harness = degraded();
     harness.submit(write(1));
     harness.connect();
     assert!(!harness.copies[&A].is_joined(B));
@@ -205,10 +211,7 @@ fn a_slow_request_keeps_the_volume_in_use_unless_it_waits_for_the_resync() {
 
 #[test]
 fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
-    let mut harness = Harness::both();
-    harness.disconnect();
-    harness.run(2200);
-    harness.sets(1, &[A], &[A]);
+    let mut harness = degraded();
     harness.submit(Request {
         range: range(SIZE / 2, SIZE / 2),
         ..write(0)
@@ -245,10 +248,7 @@ fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
 
 #[test]
 fn a_slow_resync_throttles_discards() {
-    let mut harness = Harness::both();
-    harness.disconnect();
-    harness.run(2200);
-    harness.sets(1, &[A], &[A]);
+    let mut harness = degraded();
     harness.submit(write(0));
     harness.stalled.insert(B);
     harness.connect();
