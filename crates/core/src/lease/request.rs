@@ -93,7 +93,7 @@ impl Lease {
             None => match self
                 .best_peer()
                 .map(|(to, _)| to)
-                .or_else(|| self.target_while_paused())
+                .or_else(|| self.awaited_target())
             {
                 Some(to) => to,
                 None => return self.answer(request, RequestOutcome::NoSuccessor),
@@ -180,13 +180,22 @@ impl Lease {
         is_gate
     }
 
-    /// Chooses a target during a pause, when no node advertises readiness.
-    fn target_while_paused(&self) -> Option<NodeId> {
+    /// Chooses a target when no node is known to be ready.
+    fn awaited_target(&self) -> Option<NodeId> {
         self.config
             .candidates
             .iter()
             .copied()
-            .find(|node| self.pause.on && self.is_reachable(*node))
+            .find(|node| *node != self.config.me && self.may_be_ready(*node))
+    }
+
+    /// Returns whether the next hello of `node` is worth waiting for. During a pause, a node advertises readiness only
+    /// when it is invited. After a restart of this daemon, the first hello is still to come.
+    fn may_be_ready(&self, node: NodeId) -> bool {
+        if self.peers.contains_key(&node) {
+            return self.pause.on && self.is_reachable(node);
+        }
+        self.now.longest_since(self.started) <= self.config.timetable.lease / 2
     }
 
     fn request_locally(&mut self, to: NodeId) {
@@ -202,9 +211,7 @@ impl Lease {
                 .pending
                 .as_ref()
                 .map_or(self.now, |pending| pending.since);
-            if self.pause.on
-                && self.is_reachable(to)
-                && self.now.longest_since(since) <= self.config.timetable.lease
+            if self.may_be_ready(to) && self.now.longest_since(since) <= self.config.timetable.lease
             {
                 if since == self.now {
                     self.next_hello = self.now; // invites the target

@@ -4,7 +4,7 @@ use super::fixture::*;
 use crate::lease::hold::Held;
 use crate::lease::{
     CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName,
-    ReplicaState, STOP_RETRY_INTERVAL, StopReason,
+    ReplicaState, RequestOutcome, STOP_RETRY_INTERVAL, StopReason,
 };
 use crate::message::{FromVoter, Pause, PeerMessage, Refusal, SendTime, ToVoter};
 use crate::voter::{Register, VolatileState, Voter};
@@ -656,6 +656,26 @@ fn restart_a(cluster: &mut VirtualCluster, config: LeaseConfig) {
     let lease = Lease::new(config, cluster.now, A.0, 99).readopt(lease_term, false);
     cluster.leases.insert(A, lease);
     cluster.input(A, Input::Tick);
+}
+
+/// A deployment restarts the daemon, and a script may switch over right after it.
+#[test]
+fn restarted_holder_awaits_the_first_hello_before_refusing_a_switchover() {
+    for to in [None, Some(B)] {
+        for (is_ready, expected) in [
+            (true, RequestOutcome::HandedTo(B)),
+            (false, RequestOutcome::NotReady(B)),
+        ] {
+            let mut cluster = VirtualCluster::led_by_a();
+            cluster.input(B, Input::Standby(is_ready));
+            cluster.run(50);
+            restart_a(&mut cluster, config(A, &[A, B]));
+            assert_eq!(cluster.ask(A, to), []);
+            cluster.run(600);
+            let verdict = cluster.last_answer().map(|(.., verdict)| verdict);
+            assert_eq!(verdict, Some(expected));
+        }
+    }
 }
 
 /// Writes wait until the set is known. A restarted client's first ballot is always too low.
