@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// How long a group with only addresses keeps them after it has announced a handover. It stops faster than a gate starts.
 const HEAD_START: Duration = Duration::from_millis(100);
+/// How long the device servers and database adapters take to reconnect to a restarted daemon. They try every second.
+const RECONNECT_TIME: Duration = Duration::from_millis(1500);
 
 /// The connected device servers and the flush in progress.
 #[derive(Default)]
@@ -22,20 +24,26 @@ pub struct Flushers {
     gives_head_start: bool,
     /// The end of the head start in progress, on the boot clock.
     not_before: Option<u64>,
-    /// The state machine knows that it must wait for the head start.
+    /// No flush starts before this time on the boot clock, because a server may still be missing.
+    reconnected_at: Option<u64>,
+    /// The state machine knows that it must wait for the head start or the missing servers.
     is_announced: bool,
 }
 
 impl Flushers {
-    pub fn new(group: &Group) -> Self {
+    /// `resumed_at` is set if the group may have been running before this daemon started.
+    pub fn new(group: &Group, resumed_at: Option<Timestamp>) -> Self {
         Self {
+            reconnected_at: resumed_at
+                .filter(|_| group.has_data())
+                .map(|start| start.plus(RECONNECT_TIME).boot),
             gives_head_start: group.units.is_empty() && !group.has_data() && !group.is_lock(),
             ..Self::default()
         }
     }
 
     pub fn wake_at(&self) -> u64 {
-        self.not_before.unwrap_or(u64::MAX)
+        self.not_before.or(self.reconnected_at).unwrap_or(u64::MAX)
     }
 
     /// Registers a server as idle, with the result of its last flush.
@@ -57,13 +65,15 @@ impl Flushers {
 
     /// Starts a flush if one is `wanted`, and returns its result once all servers have reported.
     pub fn poll(&mut self, wanted: bool, now: Timestamp) -> Option<Input> {
-        if self.gives_head_start && !std::mem::replace(&mut self.is_announced, true) {
+        self.reconnected_at.take_if(|end| now.boot >= *end);
+        let must_wait = self.gives_head_start || self.reconnected_at.is_some();
+        if must_wait && !std::mem::replace(&mut self.is_announced, true) {
             return Some(Input::FlushRequired(true));
         }
 
         if !wanted {
             self.success = None;
-        } else if self.success.is_none() {
+        } else if self.success.is_none() && self.reconnected_at.is_none() {
             self.success = Some(true);
             self.not_before = self.gives_head_start.then(|| now.plus(HEAD_START).boot);
             for (caller, client) in &self.servers {
@@ -105,6 +115,25 @@ mod tests {
         assert_eq!(flushers.wake_at(), at(150).boot);
         assert!(matches!(
             flushers.poll(true, at(150)),
+            Some(Input::Flushed(true))
+        ));
+        assert_eq!(flushers.wake_at(), u64::MAX);
+    }
+
+    #[test]
+    fn a_restarted_daemon_waits_for_its_servers_to_reconnect() {
+        let mut flushers = Flushers {
+            reconnected_at: Some(at(1500).boot),
+            ..Flushers::default()
+        };
+        assert!(matches!(
+            flushers.poll(false, at(0)),
+            Some(Input::FlushRequired(true))
+        ));
+        assert!(flushers.poll(true, at(1499)).is_none());
+        assert_eq!(flushers.wake_at(), at(1500).boot);
+        assert!(matches!(
+            flushers.poll(true, at(1500)),
             Some(Input::Flushed(true))
         ));
         assert_eq!(flushers.wake_at(), u64::MAX);

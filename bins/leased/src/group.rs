@@ -189,7 +189,7 @@ impl GroupDriver {
             outages: reachability::OutageTracker::new(config, group, me),
             reported: report::ReportState::after(resumed),
             connections: PeerConnections::default(),
-            flushers: Flushers::new(group),
+            flushers: Flushers::new(group, resumed.map(|_| clock::now())),
             supervisor: Supervisor::new(group, resumed),
         };
 
