@@ -167,7 +167,9 @@ impl Standby<'_> {
         // An existing database keeps running as it is until the cluster can promote one.
         if seen.is_none() && record.quorum && (record.initial || record.generation.is_some()) {
             match unit.state()?.as_str() {
-                _ if unit.has_failed()? => self.restart("has failed")?,
+                _ if unit.has_failed()? && !unit.start_was_cancelled()? => {
+                    self.restart("has failed")?
+                }
                 "deactivating" => {
                     return self.await_stop(stopping_since.unwrap_or_else(Instant::now));
                 }

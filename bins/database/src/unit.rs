@@ -6,6 +6,7 @@ use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
 use hotspare_os::process::one_line;
 use hotspare_os::systemctl;
+use nix::libc::{CLD_KILLED, SIGTERM};
 use std::fmt;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
@@ -59,6 +60,16 @@ impl Unit {
         let pids: [u32; 2] = [unit.value("MainPID"), unit.value("ControlPID")];
         Ok((unit.state() == "failed" && !unit.has_job())
             || (unit.get("SubState") == "start" && pids == [0, 0]))
+    }
+
+    /// Returns whether a stop has interrupted the last start. systemd then marks the unit as failed.
+    pub fn start_was_cancelled(&self) -> Result<bool> {
+        let unit = self.read()?;
+        let commands = unit.commands(&["ExecStartPre", "ExecStart"]);
+        let was_terminated = commands
+            .iter()
+            .any(|command| (command.code, command.status) == (CLD_KILLED, SIGTERM));
+        Ok(unit.get("Result") == "signal" && was_terminated)
     }
 
     /// Returns whether a job is stopping the unit and will not start it again.

@@ -50,6 +50,16 @@ with subtest("a standby that is killed during its start is started again"):
     kill_during_start(beta)
     db.expect_protected(alpha)
 
+with subtest("a standby that is stopped during its start stays stopped"):
+    slow = f"/run/systemd/system/{db.UNIT}.d/slow.conf"
+    beta.succeed(f"printf '[Service]\\nExecStartPre=/bin/sleep 60\\n' | install -D /dev/stdin {slow}; systemctl daemon-reload")
+    beta.succeed(f"systemctl stop {db.UNIT}; systemctl start --no-block {db.UNIT}")
+    beta.wait_until_succeeds("pgrep -xf '/bin/sleep 60'", timeout=TIMEOUT)
+    beta.succeed(f"systemctl stop {db.UNIT}; sleep 7")  # longer than the delay between two restarts
+    t.assertEqual(beta.get_unit_property(db.UNIT, "ActiveState"), "failed")
+    beta.succeed(f"rm {slow}; systemctl daemon-reload; systemctl start {db.UNIT}")
+    db.expect_protected(alpha)
+
 with subtest("a primary that is killed during its start fails over"):
     kill_during_start(alpha)
     db.expect_protected(beta)
