@@ -32,12 +32,12 @@ pub fn serve(cluster: &GroupClient, standbys: &Standbys) {
             })
         {
             // A server that does not work must still be able to hand over.
-            if let Err(failure) =
-                select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint())
-            {
+            let checkpoint = select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint());
+            if let Err(failure) = &checkpoint {
                 say_error!("cannot write a checkpoint before the switchover: {failure}");
             }
-            let result = await_consumers(cluster, standbys).and_then(|()| await_standbys(standbys));
+            let result = await_consumers(cluster, standbys, checkpoint.is_ok())
+                .and_then(|()| await_standbys(standbys));
             flushed = Some(
                 result
                     .inspect_err(|it| say_error!("aborting the switchover: {it}"))
@@ -48,8 +48,11 @@ pub fn serve(cluster: &GroupClient, standbys: &Standbys) {
     }
 }
 
-/// Waits until every standby could serve the other consumers of the log. A check that fails does not prevent a switchover.
-fn await_consumers(cluster: &GroupClient, standbys: &Standbys) -> Result {
+/// Waits until every standby could serve the other consumers of the log.
+///
+/// A check that fails does not prevent a switchover. It is repeated first if this server `is_working`, because a new
+/// standby takes some seconds to accept the primary's login.
+fn await_consumers(cluster: &GroupClient, standbys: &Standbys, is_working: bool) -> Result {
     let Ok(mut adapter) = select::open_for(cluster) else {
         return Ok(());
     };
@@ -59,15 +62,21 @@ fn await_consumers(cluster: &GroupClient, standbys: &Standbys) -> Result {
             .connections
             .iter()
             .filter_map(|standby| cluster.peer(&standby.node))
-            .find_map(|standby| {
-                let checked = adapter.handover_obstacle(cluster, standby);
-                checked
-                    .inspect_err(|it| say_error!("cannot check {}: {it}", standby.name))
-                    .ok()?
-            });
+            .filter_map(|standby| {
+                adapter
+                    .handover_obstacle(cluster, standby)
+                    .map_err(|failure| failure.prefix(format!("cannot check {}", standby.name)))
+                    .transpose()
+            })
+            .min_by_key(Result::is_err);
+        let is_late = began.elapsed() > CONSUMER_TIMEOUT;
         match obstacle {
             None => return Ok(()),
-            Some(obstacle) if began.elapsed() > CONSUMER_TIMEOUT => return Err(error(obstacle)),
+            Some(Ok(obstacle)) if is_late => return Err(error(obstacle)),
+            Some(Err(failure)) if is_late || !is_working => {
+                say_error!("{failure}");
+                return Ok(());
+            }
             Some(_) => thread::sleep(Duration::from_secs(1)),
         }
     }
