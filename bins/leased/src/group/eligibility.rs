@@ -308,7 +308,12 @@ impl GroupDriver {
             .note_failing_checks(fails_checks || self.fitness.all_probes_fail());
 
         let mut observed = self.failed_checks();
-        observed.extend(self.eligibility.reported.values().flatten().cloned());
+        for reason in self.eligibility.reported.values().flatten() {
+            // Two programs can find the same problem.
+            if !observed.contains(reason) {
+                observed.push(reason.clone());
+            }
+        }
         observed.extend(
             self.deployment
                 .reasons(&self.config, self.lease.is_claimed()),
