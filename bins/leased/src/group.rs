@@ -485,6 +485,7 @@ impl GroupDriver {
     pub fn role_up(&mut self) -> Option<Input> {
         self.starts.is_up(clock::now());
         self.recovery.note_recovery();
+        self.read_files(); // the group can be suspended from now on
         self.lease_term
             .map(|term| Input::RoleUp(term.value.incarnation))
     }
