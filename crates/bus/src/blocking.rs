@@ -5,6 +5,7 @@
 
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
+use std::io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotFound, UnexpectedEof};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -15,6 +16,9 @@ use zbus::{Error, Message, Result, Type, Variant};
 
 /// systemd does not answer during a reload. `systemctl` waits this long for the handshake.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// How often a query is repeated after systemd has closed the connection, and the delay before each attempt.
+const REPEATS: u32 = 50;
+const REPEAT_DELAY: Duration = Duration::from_millis(100);
 /// The length of a header up to its first field.
 const FIXED_HEADER: usize = 16;
 /// The code of the header field that identifies the call.
@@ -25,7 +29,12 @@ const REPLY_SERIAL: u8 = 5;
 pub struct Connection(BufReader<UnixStream>);
 
 impl Connection {
-    pub fn open() -> Result<Self> {
+    /// Makes calls that change nothing, and repeats them if systemd is re-executed meanwhile.
+    pub fn query<T>(calls: impl Fn(&mut Self) -> Result<T>) -> Result<T> {
+        repeat_if_disconnected(|| calls(&mut Self::open()?))
+    }
+
+    fn open() -> Result<Self> {
         if hotspare_os::is_root()
             && let Ok(stream) = UnixStream::connect("/run/systemd/private")
         {
@@ -49,7 +58,9 @@ impl Connection {
         let mut reader = BufReader::new(stream);
         for expected in ["DATA", "OK"] {
             let mut line = String::new();
-            reader.read_line(&mut line)?;
+            if reader.read_line(&mut line)? == 0 {
+                return Err(io::Error::from(UnexpectedEof).into());
+            }
             if !line.starts_with(expected) {
                 return Err(Error::Handshake(format!("unexpected reply {line:?}")));
             }
@@ -114,9 +125,46 @@ impl Connection {
     }
 }
 
+/// A socket that is absent from the start means that systemd is not running, so that is not repeated.
+fn repeat_if_disconnected<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    for repeats in 0..REPEATS {
+        match attempt() {
+            Err(Error::InputOutput(error))
+                if matches!(error.kind(), UnexpectedEof | BrokenPipe | ConnectionReset)
+                    || repeats > 0 && matches!(error.kind(), ConnectionRefused | NotFound) =>
+            {
+                std::thread::sleep(REPEAT_DELAY);
+            }
+            result => return result,
+        }
+    }
+    attempt()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_query_survives_the_re_execution_of_systemd() {
+        let connect = |answer: Option<&str>| {
+            let Some(answer) = answer else {
+                return Err(io::Error::from(ConnectionRefused).into());
+            };
+            let (ours, mut theirs) = UnixStream::pair().unwrap();
+            theirs.write_all(answer.as_bytes()).unwrap();
+            theirs.shutdown(std::net::Shutdown::Write).unwrap();
+            Connection::authenticate(ours)
+        };
+        let succeeds = |answers: &[Option<&str>]| {
+            let mut answers = answers.iter();
+            repeat_if_disconnected(|| connect(*answers.next().unwrap())).is_ok()
+        };
+        let accepted = Some("DATA\r\nOK 00\r\n");
+        assert!(succeeds(&[Some(""), None, accepted]));
+        assert!(!succeeds(&[None, accepted]), "systemd is not running");
+        assert!(!succeeds(&[Some("REJECTED\r\n"), accepted]));
+    }
 
     /// Encodes a message as systemd does on its private socket.
     fn encode(kind: u8, serial: u32, text: &str) -> Vec<u8> {

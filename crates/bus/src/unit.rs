@@ -47,9 +47,11 @@ pub struct UnitStatus {
 impl Unit {
     /// Reads a unit by its full name, which loads it if necessary. A unit that is not installed is no error.
     pub fn read(name: &str) -> Result<Self> {
-        Connection::open()
-            .and_then(|mut systemd| Self::query(&mut systemd, name))
-            .cannot(Exit::Unavailable, "query", name)
+        Connection::query(|systemd| Self::query(systemd, name)).cannot(
+            Exit::Unavailable,
+            "query",
+            name,
+        )
     }
 
     /// Reads units over one connection, in order. A name that systemd refuses, such as a template's, has no properties.
@@ -197,17 +199,15 @@ pub fn list(pattern: &str) -> Result<Vec<UnitStatus>> {
             "",
             "org.freedesktop.systemd1.Manager",
             "ListUnitsByPatterns",
-            &(any_state, vec![pattern]),
+            &(&any_state, vec![pattern]),
         )
     })?;
     units.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(units)
 }
 
-fn with_systemd<T>(calls: impl FnOnce(&mut Connection) -> zbus::Result<T>) -> Result<T> {
-    Connection::open()
-        .and_then(|mut systemd| calls(&mut systemd))
-        .context(Exit::Unavailable, "cannot query systemd")
+fn with_systemd<T>(calls: impl Fn(&mut Connection) -> zbus::Result<T>) -> Result<T> {
+    Connection::query(calls).context(Exit::Unavailable, "cannot query systemd")
 }
 
 /// Escapes a name for an object path. As with `systemctl`, a name without a suffix is a service.
