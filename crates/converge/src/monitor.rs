@@ -244,9 +244,13 @@ impl Monitor {
         self.report.data.clear();
         for volume in &group.volumes {
             let part = volume.part();
-            let mut replica = Replica::Used;
+            // A volume without `create` is in effect on a standby at once, even if its replica is still empty.
+            let replica = if additions.contains(&part) || !volume.is_declared {
+                volumes::replica(volume, me)
+            } else {
+                Replica::Used
+            };
             if additions.contains(&part) {
-                replica = volumes::replica(volume, me);
                 situation
                     .existing
                     .extend((replica == Replica::Used).then(|| part.clone()));
