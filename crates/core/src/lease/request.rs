@@ -190,12 +190,17 @@ impl Lease {
     }
 
     /// Returns whether the next hello of `node` is worth waiting for. During a pause, a node advertises readiness only
-    /// when it is invited. After a restart of this daemon, the first hello is still to come.
+    /// when it is invited. After a restart of its daemon, it withdraws its readiness until it has checked its units and
+    /// replicas. After a restart of this daemon, the first hello is still to come.
     fn may_be_ready(&self, node: NodeId) -> bool {
-        if self.peers.contains_key(&node) {
-            return self.pause.on && self.is_reachable(node);
-        }
-        self.now.longest_since(self.started) <= self.config.timetable.lease / 2
+        let lease = self.config.timetable.lease;
+        let Some(peer) = self.peers.get(&node) else {
+            return self.now.longest_since(self.started) <= lease / 2;
+        };
+        let has_just_withdrawn = peer
+            .withdrawn
+            .is_some_and(|at| self.now.longest_since(at) <= lease);
+        (self.pause.on || has_just_withdrawn) && self.is_reachable(node)
     }
 
     fn request_locally(&mut self, to: NodeId) {
@@ -207,10 +212,9 @@ impl Lease {
         }
         let epoch = held.lease_term.value.epoch;
         let Some(incarnation_id) = self.ready_peer(to) else {
-            let since = self
-                .pending
-                .as_ref()
-                .map_or(self.now, |pending| pending.since);
+            let (since, named) = self.pending.as_ref().map_or((self.now, None), |pending| {
+                (pending.since, pending.request.to)
+            });
             if self.may_be_ready(to) && self.now.longest_since(since) <= self.config.timetable.lease
             {
                 if since == self.now {
@@ -218,7 +222,9 @@ impl Lease {
                 }
                 return;
             }
-            return self.refuse_request(RequestOutcome::NotReady(to));
+            return self.refuse_request(
+                named.map_or(RequestOutcome::NoSuccessor, RequestOutcome::NotReady),
+            );
         };
         if let Some(pending) = &mut self.pending {
             pending.granted = Some(epoch);

@@ -46,6 +46,8 @@ pub(super) struct PeerView {
     pub last_seen: Timestamp,
     pub ready: Option<Incarnation>,
     pub ready_since: Timestamp,
+    /// When it last withdrew its readiness.
+    pub withdrawn: Option<Timestamp>,
     pub holding: Option<Epoch>,
     pub sent: SendTime,
 }
@@ -168,12 +170,17 @@ impl Lease {
             self.uplink || now.longest_since(peer.last_seen) <= self.config.timetable.lease / 2
         });
         let ready_since = known.map_or(now, |peer| peer.ready_since);
+        let withdrawn = self.peers.get(&from).and_then(|peer| match peer.ready {
+            Some(_) if ready.is_none() => Some(now),
+            _ => peer.withdrawn,
+        });
         self.peers.insert(
             from,
             PeerView {
                 last_seen: now,
                 ready,
                 ready_since,
+                withdrawn,
                 holding,
                 sent,
             },

@@ -13,6 +13,7 @@ fn h11_restricted_standby_gets_no_handover_and_only_a_last_resort_takes_over() {
     for (effect, successor) in [(LastResort, Some(B)), (Ineligible, None)] {
         let mut cluster = VirtualCluster::led_by_a();
         cluster.input(B, Input::Restriction(Some(effect)));
+        cluster.run(1500); // until the holder no longer expects it back
         assert_eq!(cluster.ask(A, Some(B)), [RequestOutcome::NotReady(B)]);
         assert_eq!(cluster.ask(B, None), [RequestOutcome::NotReady(B)]);
         cluster.leases.remove(&A);

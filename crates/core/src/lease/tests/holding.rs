@@ -664,7 +664,10 @@ fn restarted_holder_awaits_the_first_hello_before_refusing_a_switchover() {
     for to in [None, Some(B)] {
         for (is_ready, expected) in [
             (true, RequestOutcome::HandedTo(B)),
-            (false, RequestOutcome::NotReady(B)),
+            (
+                false,
+                to.map_or(RequestOutcome::NoSuccessor, RequestOutcome::NotReady),
+            ),
         ] {
             let mut cluster = VirtualCluster::led_by_a();
             cluster.input(B, Input::Standby(is_ready));

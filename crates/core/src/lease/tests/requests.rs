@@ -70,7 +70,7 @@ fn request_is_forwarded_to_holder() {
 fn refused_request_reports_reason() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(B, Input::Standby(false));
-    cluster.run(500);
+    cluster.run(500 + LEASE.as_millis() as u64);
     assert_eq!(cluster.ask(A, None), [RequestOutcome::NoSuccessor]);
     assert_eq!(cluster.ask(A, Some(B)), [RequestOutcome::NotReady(B)]);
     assert_eq!(cluster.ask(B, None), [RequestOutcome::NotStandby]);
@@ -78,6 +78,29 @@ fn refused_request_reports_reason() {
         verdict: RequestOutcome::NotReady(B)
     }));
     assert_eq!(cluster.primary_node(), Some(A), "the primary is unchanged");
+}
+
+/// A standby withdraws its readiness for a moment when a deployment restarts its daemon.
+#[test]
+fn holder_awaits_a_standby_that_has_just_withdrawn() {
+    for (to, returns, expected) in [
+        (None, true, RequestOutcome::HandedTo(B)),
+        (Some(B), true, RequestOutcome::HandedTo(B)),
+        (None, false, RequestOutcome::NoSuccessor),
+        (Some(B), false, RequestOutcome::NotReady(B)),
+    ] {
+        let mut cluster = VirtualCluster::led_by_a();
+        cluster.input(B, Input::Standby(false));
+        cluster.run(100);
+        assert_eq!(cluster.ask(A, to), []);
+        cluster.run(300);
+        assert_eq!(cluster.phase(A), PhaseName::Held, "it keeps serving");
+
+        cluster.input(B, Input::Standby(returns));
+        cluster.run(LEASE.as_millis() as u64);
+        let verdict = cluster.last_answer().map(|(.., verdict)| verdict);
+        assert_eq!(verdict, Some(expected));
+    }
 }
 
 #[test]
