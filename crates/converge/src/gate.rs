@@ -1,12 +1,13 @@
 //! Changes what the lease and the gate of a running group cover.
 
+use crate::systemctl;
 use hotspare_config::Group;
 use hotspare_core::resources::{ResourceId, ResourceSet};
 use hotspare_ipc::ControlRequest;
 use hotspare_ipc::gate_files::{GENERATED, file, open_file, suspendable_marker};
 use hotspare_node::control;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, systemctl, wait};
+use hotspare_os::{files, wait};
 use hotspare_units::names::UnitNames;
 use std::path::Path;
 use std::time::Duration;

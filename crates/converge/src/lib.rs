@@ -10,6 +10,7 @@ mod gate;
 mod monitor;
 mod report;
 pub mod step;
+mod systemctl;
 #[cfg(test)]
 mod tests;
 mod transition;
@@ -20,8 +21,8 @@ use hotspare_config::{Config, PATH};
 use hotspare_daemon::active_config;
 use hotspare_ipc::NodeStatus;
 use hotspare_node::{active, control, node};
+use hotspare_os::files;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, systemctl};
 use monitor::Monitor;
 use std::collections::BTreeMap;
 use std::path::Path;

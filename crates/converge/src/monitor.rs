@@ -148,7 +148,8 @@ impl Monitor {
     fn round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Result<Outcome> {
         let name = &status.name;
         if let Some(step) = &mut self.step {
-            if matches!(step.try_wait(), Ok(None)) {
+            // A re-execution of systemd ends the child, but not the step.
+            if matches!(step.try_wait(), Ok(None)) || is_running(&crate::step::unit(name)) {
                 return Ok(Outcome::Unchanged);
             }
             self.step = None;
@@ -291,7 +292,7 @@ impl Monitor {
             let is_served = round.status.holder.as_ref().is_some_and(|it| it != me);
             if is_served && volumes::replica(volume, me) == Replica::Missing {
                 volumes::create(volume, me, false)?;
-                hotspare_os::systemctl::run("restart", &volumes::engine(volume))?;
+                crate::systemctl::run("restart", &volumes::engine(volume))?;
             }
             volumes::extend(text, volume, me)?;
             has_grown &= volumes::has_grown(volume);

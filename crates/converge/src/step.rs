@@ -5,7 +5,7 @@
 
 use crate::transition::Transition;
 use crate::volumes::{self, Replica};
-use crate::{directories, gate, reload_lease_client};
+use crate::{directories, gate, reload_lease_client, systemctl};
 use hotspare_bus::Unit;
 use hotspare_config::parts::Parts;
 use hotspare_config::{BindMount, Group, Volume, is_own_unit};
@@ -14,7 +14,7 @@ use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_node::units::{is_running, running_with_dependents};
 use hotspare_os::prelude::*;
-use hotspare_os::{files, process, systemctl, unit_block, wait};
+use hotspare_os::{files, process, unit_block, wait};
 use hotspare_state::Spec;
 use hotspare_units::membership::{self, MemberKind};
 use hotspare_units::names::UnitNames;

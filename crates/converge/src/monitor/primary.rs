@@ -4,7 +4,7 @@ use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, Wait};
 use crate::report::Progress;
 use crate::step::Plan;
-use crate::{Active, directories, gate, transition, volumes};
+use crate::{Active, directories, gate, systemctl, transition, volumes};
 use hotspare_config::parts::{Parts, can_wait};
 use hotspare_config::{Address, BindMount, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
@@ -12,7 +12,6 @@ use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_ipc::{ControlRequest, GroupStatus, Role};
 use hotspare_node::{active, control};
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl;
 use hotspare_units::names::UnitNames;
 
 const APPLYING: &str = "applying the configuration to the running group";

@@ -2,14 +2,13 @@
 
 use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, StandbyAction};
-use crate::{directories, volumes};
+use crate::{directories, systemctl, volumes};
 use hotspare_cluster::retire;
 use hotspare_config::parts::Parts;
 use hotspare_ipc::Role;
 use hotspare_ipc::deployment::{establish, established};
 use hotspare_node::units::{is_running, running_with_dependents};
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl;
 
 impl Monitor {
     pub(super) fn on_standby(&mut self, round: &Round) -> Result<Outcome> {
