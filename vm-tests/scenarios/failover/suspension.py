@@ -39,7 +39,8 @@ with subtest("a reload is repeated afterwards, and a restart that has begun goes
         node.succeed(f"cd /run/systemd/system; mkdir nginx.service.d; printf '{settings}' > nginx.service.d/override.conf; systemctl daemon-reload")
     with blackout(witness, primary, standby):
         await_suspension()
-        primary.execute("systemctl reload nginx")
+        primary.execute("timeout 6 systemctl reload nginx")  # systemd 252 waits for the frozen command
+        primary.fail("test -e /run/reloaded")
     primary.wait_for_file("/run/reloaded", timeout=20)
     primary.succeed("systemctl restart --no-block nginx")
     with blackout(witness, primary, standby):
