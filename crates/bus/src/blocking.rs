@@ -21,8 +21,11 @@ const REPEATS: u32 = 50;
 const REPEAT_DELAY: Duration = Duration::from_millis(100);
 /// The length of a header up to its first field.
 const FIXED_HEADER: usize = 16;
-/// The code of the header field that identifies the call.
+/// The codes of the header fields that name the error and identify the call.
+const ERROR_NAME: u8 = 4;
 const REPLY_SERIAL: u8 = 5;
+/// The bus answers with this error when systemd disconnects from it.
+const NO_REPLY: &str = "org.freedesktop.DBus.Error.NoReply";
 
 /// A connection for one series of calls. Do not keep it: systemd queues every signal for its direct clients, and
 /// disconnects them when it is re-executed.
@@ -82,7 +85,7 @@ impl Connection {
         self.exchange(&call.build(arguments)?)
     }
 
-    /// Sends a call and skips all messages up to its reply. An error reply becomes [`Error::Failure`].
+    /// Sends a call and skips all messages up to its reply. An error reply of systemd becomes [`Error::Failure`].
     fn exchange<T: DeserializeOwned + Type>(&mut self, call: &Message) -> Result<T> {
         let serial = Variant::from(call.primary_header().serial_num().get());
         self.0.get_mut().write_all(call.data())?;
@@ -98,6 +101,9 @@ impl Connection {
             let fields = header.slice(FIXED_HEADER - 4..);
             let (fields, _) = fields.deserialize::<BTreeMap<u8, Variant>>()?;
             if fields.get(&REPLY_SERIAL) == Some(&serial) {
+                if fields.get(&ERROR_NAME) == Some(&Variant::from(NO_REPLY)) {
+                    return Err(io::Error::from(ConnectionReset).into());
+                }
                 if is_error {
                     return Err(Error::Failure(body.deserialize()?.0));
                 }
@@ -172,6 +178,7 @@ mod tests {
         let body = zbus::wire::to_bytes(context, text).unwrap();
         let fields = vec![
             (REPLY_SERIAL, Variant::from(serial)),
+            (ERROR_NAME, Variant::from(text)),
             (7, Variant::from("org.freedesktop.systemd1")),
             (8, Variant::from(zbus::Signature::Str)),
         ];
@@ -201,6 +208,19 @@ mod tests {
         assert_eq!(next().unwrap(), "active");
         assert_eq!(next(), Err(Error::Failure("Access denied".into())));
         assert!(matches!(next(), Err(Error::InputOutput(_))));
+    }
+
+    #[test]
+    fn a_query_over_the_bus_is_repeated_when_systemd_leaves_it() {
+        let call = Message::method_call("/", "Get").build(&()).unwrap();
+        let serial = call.primary_header().serial_num().get();
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        let replies = [encode(3, serial, NO_REPLY), encode(2, serial, "active")];
+        theirs.write_all(&replies.concat()).unwrap();
+
+        let mut connection = Connection(BufReader::new(ours));
+        let state = repeat_if_disconnected(|| connection.exchange::<String>(&call));
+        assert_eq!(state.unwrap(), "active");
     }
 
     #[test]
