@@ -53,6 +53,21 @@ with subtest("a switchover names the unit that is slow to stop, and survives a r
     alpha.wait_until_succeeds("grep -E '^(this node|alpha) is (now )?primary' /run/switchover")
     alpha.wait_for_unit("app.service")
 
+with subtest("a reload of the successor waits until it has the role"):
+    alpha.wait_until_succeeds("hotspare status")
+    alpha.succeed("hotspare switchover default")
+    beta.wait_for_unit("app.service")
+    beta.wait_until_succeeds("hotspare status")
+    began = alpha.succeed("date +@%s").strip()
+    beta.succeed("systemd-run -q -p StandardOutput=file:/run/switchover hotspare switchover default")
+    alpha.wait_until_succeeds("systemctl show -P ActiveState cluster-lease | grep -x activating")
+    alpha.succeed("systemctl kill -s HUP hotspare-leased")
+    beta.succeed("echo > /run/go")
+    beta.wait_until_succeeds("grep -E 'primary|refused' /run/switchover")
+    t.assertRegex(beta.succeed("cat /run/switchover"), "alpha is (now )?primary")
+    alpha.wait_for_unit("app.service")
+    alpha.wait_until_succeeds(f"journalctl -S {began} -u hotspare-leased | grep 'default: resumed the lease'")
+
 with subtest("maintenance and a reboot warn when quorum depends on this node"):
     witness.crash()
     warning = "loses quorum and nothing can fail over while beta is down (unreachable voters: witness)"

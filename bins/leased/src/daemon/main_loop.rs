@@ -92,7 +92,10 @@ pub async fn serve(
                 .groups
                 .values()
                 .any(|run| run.delays_exit(&node.config));
-            if !busy || Duration::from_nanos(now.boot - since) > LINGER {
+            // The primary would stop its services for a successor that is no longer ready.
+            let is_successor = matches!(shutdown, Shutdown::Reexec)
+                && node.groups.values().any(|run| run.lease.expects());
+            if !is_successor && (!busy || Duration::from_nanos(now.boot - since) > LINGER) {
                 return Ok(shutdown); // the next instance resumes the leases
             }
         }
