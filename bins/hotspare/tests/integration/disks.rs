@@ -474,3 +474,26 @@ fn if_blank_writes_only_to_a_blank_disk() {
     File::create(&backing).unwrap().set_len(SIZE).unwrap();
     assert!(create(0).contains("empty, until"));
 }
+
+/// A primary declares a new volume's data current again before it promotes the replica.
+#[test]
+fn a_first_replica_keeps_a_container_of_unknown_size() {
+    for (create, status) in [
+        (&["create", "data", "--first"][..], 0),
+        (&["create", "data"], 65),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let container = fs::read(disk(dir.path(), "crypto_LUKS")).unwrap();
+        let header = &container[..1 << 20];
+        let backing = disk(dir.path(), "blank");
+        let config = config(dir.path(), &backing);
+        expect_exit(&mut program(&config, create), 0);
+        let file = File::options().write(true).open(&backing).unwrap();
+        file.write_all_at(header, 0).unwrap();
+
+        let again = ["create", "data", "--again", "--first"];
+        let text = expect_exit(&mut program(&config, &again), status);
+        assert!(text.contains("crypto_LUKS"), "{text}");
+        assert!(fs::read(&backing).unwrap().starts_with(header));
+    }
+}

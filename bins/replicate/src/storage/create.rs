@@ -354,16 +354,17 @@ fn check_signatures<'a>(
             .external()
             .is_none_or(|external| external.check_owner().is_ok());
     let inside = |signature: &Signature| {
-        used && signature
+        signature
             .end(head)
             .is_none_or(|end| end <= backing.capacity)
     };
 
     if options.keeps_data() {
-        // Data cannot collide with metadata that is external or stays where it was.
-        let same = existing
-            .content()
-            .is_some_and(|content| content.size <= backing.capacity);
+        // Data cannot collide with metadata that is external or stays where it was. An unused first replica
+        // already has its data, such as a LUKS container, whose header does not tell where it ends.
+        let same = existing.content().is_some_and(|content| {
+            content.size <= backing.capacity && (used || content.consistent)
+        });
         let mut at_risk = kept
             .iter()
             .filter(|signature| backing.external().is_none() && !(same && inside(signature)));
@@ -376,7 +377,7 @@ fn check_signatures<'a>(
     };
     let missed: Vec<&Signature> = kept
         .into_iter()
-        .filter(|signature| !inside(signature) && !made_again(signature))
+        .filter(|signature| !(used && inside(signature) || made_again(signature)))
         .collect();
     if missed.is_empty() {
         return Ok(destroyed);
