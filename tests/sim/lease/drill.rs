@@ -18,11 +18,14 @@ const IN_THE_MODEL: [(&str, &str); 3] = [
 ];
 
 /// Faults that no profile provokes. The core's unit tests enable each and check that its test fails.
-const BY_UNIT_TEST: [&str; 11] = [
+const BY_UNIT_TEST: [&str; 13] = [
     "SoloBeforeClaim",
     "SoloValueNotSpread",
     "PromiseIgnoredInAccept",
     "PromiseKeepsProposal",
+    // These two endanger only a candidate of 0.5.0 or earlier, which ignores the mark of a pin (P14).
+    "PinEchoedBeforeStored",
+    "PinWithoutEchoes",
     "PinWithoutRefresh",
     "PinSurvivesReconfiguration",
     "UnpinWithoutWaiting",
@@ -47,7 +50,7 @@ fn other_detection(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
-const BY_OUTCOME: [(&str, Scenario); 34] = [
+const BY_OUTCOME: [(&str, Scenario); 32] = [
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
     ("ExtendsBeforeGrant", Scenario::Regrouping),
@@ -66,8 +69,6 @@ const BY_OUTCOME: [(&str, Scenario); 34] = [
     ("SuspensionSurvivesOverride", Scenario::Force),
     ("SoloHolderSuspends", Scenario::ManualPair),
     ("PromiseIgnoredInPrepare", Scenario::Pin),
-    ("PinEchoedBeforeStored", Scenario::Pin),
-    ("PinWithoutEchoes", Scenario::Pin),
     ("PinnedIsFenced", Scenario::Pin),
     ("TakeoverWhileHeard", Scenario::ManualPair),
     ("TakeoverKeepsBallot", Scenario::ManualPair),
