@@ -39,7 +39,8 @@ pub fn drill(name: &str, seed: Option<u64>, profiles: &[Profile], table: Option<
                     Some(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
                         .and_then(|at| Some((at, all.get(at)?)))
                 {
-                    // The rules for restored disks matter only in profiles that restore disks.
+                    // The rules for restored disks matter only in profiles that restore disks, and those for the
+                    // size only in profiles that grow.
                     let restores = ["R11", "R12"].contains(rule);
                     // This fault takes some hundred runs with three replicas, so other profiles would use up its time.
                     let is_rare =
@@ -47,6 +48,7 @@ pub fn drill(name: &str, seed: Option<u64>, profiles: &[Profile], table: Option<
                     let fitting = profiles
                         .iter()
                         .filter(|profile| !restores || profile.restores.is_some())
+                        .filter(|profile| *rule != "size" || profile.grows)
                         .filter(|profile| !is_rare || profile.name == "restored-three");
                     let row = match unit_test(*fault) {
                         Some(name) => Some(format!("unit test `{name}` | | | ")),
