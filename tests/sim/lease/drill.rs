@@ -23,7 +23,7 @@ const BY_UNIT_TEST: [&str; 13] = [
     "SoloValueNotSpread",
     "PromiseIgnoredInAccept",
     "PromiseKeepsProposal",
-    // These two endanger only a candidate of 0.5.0 or earlier, which ignores the mark of a pin (P14).
+    // The mark of a pin (P14) hides these two, because every simulated candidate obeys it.
     "PinEchoedBeforeStored",
     "PinWithoutEchoes",
     "PinWithoutRefresh",
