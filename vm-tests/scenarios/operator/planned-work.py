@@ -2,6 +2,19 @@
 # lab-config: hold-down "1s"
 GROUP = 'group "app" { candidates "alpha" "beta"; follows "default"; hold-down "1s"; unit "app.service"; }'
 UNITS = "/etc/systemd/system"
+
+
+def reload_successor_during_stop():
+    """Reloads alpha while beta's nginx is stopping, and then lets that stop end."""
+    journal = f"journalctl -S {alpha.succeed('date +@%s.%6N').strip()} -u hotspare-leased"
+    alpha.succeed("systemctl kill -s HUP hotspare-leased")
+    alpha.wait_until_succeeds(f"{journal} | grep 'default: delaying the reload'")
+    beta.succeed("echo > /run/go")
+    alpha.wait_until_succeeds(f"{journal} | grep 'default: resumed the lease'")
+    alpha.wait_for_unit("app.service")
+    t.assertEqual(client.succeed("curl -sf --max-time 5 http://vip/who").strip(), "alpha")
+
+
 start_all()
 alpha.wait_for_unit("cluster-up.service")
 alpha.wait_until_succeeds("hotspare status")
@@ -48,25 +61,18 @@ with subtest("a switchover names the unit that is slow to stop, and survives a r
     )
     alpha.succeed("systemd-run -q -p StandardOutput=file:/run/switchover hotspare switchover")
     alpha.wait_until_succeeds("grep 'waiting for nginx.service to stop on beta' /run/switchover")
-    alpha.succeed("systemctl kill -s HUP hotspare-leased")
-    beta.succeed("echo > /run/go")
+    reload_successor_during_stop()
     alpha.wait_until_succeeds("grep -E '^(this node|alpha) is (now )?primary' /run/switchover")
-    alpha.wait_for_unit("app.service")
 
-with subtest("a reload of the successor waits until it has the role"):
+with subtest("a switchover that is requested on the primary survives a reload of the successor"):
     alpha.wait_until_succeeds("hotspare status")
     alpha.succeed("hotspare switchover default")
     beta.wait_for_unit("app.service")
     beta.wait_until_succeeds("hotspare status")
-    began = alpha.succeed("date +@%s").strip()
     beta.succeed("systemd-run -q -p StandardOutput=file:/run/switchover hotspare switchover default")
     alpha.wait_until_succeeds("systemctl show -P ActiveState cluster-lease | grep -x activating")
-    alpha.succeed("systemctl kill -s HUP hotspare-leased")
-    beta.succeed("echo > /run/go")
-    beta.wait_until_succeeds("grep -E 'primary|refused' /run/switchover")
-    t.assertRegex(beta.succeed("cat /run/switchover"), "alpha is (now )?primary")
-    alpha.wait_for_unit("app.service")
-    alpha.wait_until_succeeds(f"journalctl -S {began} -u hotspare-leased | grep 'default: resumed the lease'")
+    reload_successor_during_stop()
+    beta.wait_until_succeeds("grep 'alpha is now primary' /run/switchover")
 
 with subtest("maintenance and a reboot warn when quorum depends on this node"):
     witness.crash()

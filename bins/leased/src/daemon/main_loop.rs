@@ -24,9 +24,11 @@ use tokio::task::JoinSet;
 
 /// How long a handover may delay the daemon's shutdown.
 const LINGER: Duration = Duration::from_secs(2);
+/// How long a starting group may delay a reload. The rest of [`LINGER`] remains for a renewal.
+const START_LINGER: Duration = Duration::from_secs(1);
 
 /// How the main loop ends.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Shutdown {
     Exit,
     /// Re-execute in the same process, which does not depend on how busy systemd is.
@@ -87,16 +89,11 @@ pub async fn serve(
     let mut leaving: Option<(u64, Shutdown)> = None;
     loop {
         let now = clock::now();
-        if let Some((since, shutdown)) = leaving {
-            let busy = node
-                .groups
-                .values()
-                .any(|run| run.delays_exit(&node.config));
-            // The primary would stop its services for a successor that is no longer ready.
-            let is_successor = matches!(shutdown, Shutdown::Reexec)
-                && node.groups.values().any(|run| run.lease.expects());
-            if !is_successor && (!busy || Duration::from_nanos(now.boot - since) > LINGER) {
-                return Ok(shutdown); // the next instance resumes the leases
+        if let Some((since, shutdown)) = &mut leaving {
+            if node.successions(*shutdown).next().is_some() {
+                *since = now.boot;
+            } else if node.may_leave(*shutdown, Duration::from_nanos(now.boot - *since)) {
+                return Ok(*shutdown); // the next instance resumes the leases
             }
         }
 
@@ -147,7 +144,7 @@ pub async fn serve(
                 if matches!(shutdown, Shutdown::Exit) {
                     *planned = shutdown;
                 }
-                node.log_handovers();
+                node.log_delays(*planned);
             }
         }
 
@@ -175,7 +172,29 @@ impl Daemon {
             .min(self.fencing.deadline())
     }
 
-    fn log_handovers(&self) {
+    /// Returns the groups for which a reload waits, however long their primary takes to stop. That node would
+    /// otherwise stop its services for a successor that is no longer ready.
+    fn successions(&self, shutdown: Shutdown) -> impl Iterator<Item = &GroupDriver> {
+        self.groups
+            .values()
+            .filter(move |run| shutdown == Shutdown::Reexec && run.lease.is_successor())
+    }
+
+    fn may_leave(&self, shutdown: Shutdown, waited: Duration) -> bool {
+        // A gate fails if its connection closes before the lease has reached it.
+        let awaits_start = shutdown == Shutdown::Reexec && waited < START_LINGER;
+        let is_busy =
+            |run: &GroupDriver| run.delays_exit(&self.config) || awaits_start && run.is_starting();
+        waited > LINGER || !self.groups.values().any(is_busy)
+    }
+
+    fn log_delays(&self, shutdown: Shutdown) {
+        for run in self.successions(shutdown) {
+            tracing::info!(
+                "{}: delaying the reload until this node has taken over",
+                run.config.name
+            );
+        }
         for run in self.groups.values().filter(|run| run.is_handing_over()) {
             tracing::info!(
                 "{}: delaying shutdown for up to {} s to finish the handover",

@@ -142,6 +142,15 @@ impl Lease {
             .is_some_and(|pending| pending.request.id == id)
     }
 
+    /// Returns whether the holder is stopping its services for this node, or this node's gate waits for its expiry.
+    #[must_use]
+    pub fn is_successor(&self) -> bool {
+        let is_agreed = self.pending.as_ref().is_some_and(|pending| {
+            pending.to == self.config.me && (pending.granted.is_some() || pending.gate.is_some())
+        });
+        self.config.automatic && (is_agreed || self.expects())
+    }
+
     /// Revokes a granted request if the holder of `epoch` now announces a different successor or none.
     pub(super) fn revoke_grant(&mut self, epoch: Epoch, to: Option<NodeId>) {
         let reported = |pending: &&mut PendingRequest| {

@@ -99,6 +99,24 @@ fn the_successors_gate_waits_when_the_lease_comes() {
     assert!(!cluster.status(B).expects && !forgotten(&cluster, B));
 }
 
+#[test]
+fn the_target_is_the_successor_wherever_the_switchover_was_requested() {
+    for asked_on in [A, B] {
+        let mut cluster = slow_to_stop();
+        assert!(!cluster.leases[&B].is_successor());
+        cluster.ask(asked_on, Some(B));
+        assert!(cluster.leases[&B].is_successor());
+        gate_comes(&mut cluster, B);
+        cluster.run(3 * 1200);
+        assert!(cluster.leases[&B].is_successor() && !cluster.leases[&A].is_successor());
+
+        cluster.stop(A, GateOutcome::Stopped);
+        cluster.run(5);
+        assert_eq!(cluster.primary_node(), Some(B));
+        assert!(!cluster.leases[&B].is_successor());
+    }
+}
+
 fn has_asked(cluster: &VirtualCluster) -> bool {
     let mut all = cluster.commands.iter();
     all.any(|(.., command)| {
