@@ -1,5 +1,5 @@
 # A mail server with Postfix and Dovecot. See docs/guides/mail.md.
-{ config, ... }:
+{ config, lib, ... }:
 let
   isCandidate = config.networking.hostName != "witness";
 in
@@ -56,6 +56,10 @@ in
       ssl_server_cert_file = "/run/secrets/mail.pem";
       ssl_server_key_file = "/run/secrets/mail.key";
     };
+  };
+  # A failed node's lock can block a mailbox for two minutes.
+  systemd.services.dovecot = lib.mkIf isCandidate {
+    preStart = "find /srv/mail -name cur -prune -o -type f -name 'dovecot*lock' -exec rm {} + || true";
   };
   users.users.vmail = {
     isSystemUser = true;

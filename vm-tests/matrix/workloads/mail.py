@@ -1,6 +1,7 @@
 """Postfix and Dovecot. Each request is one message over SMTP, which must then be readable over IMAP."""
 
 from ..testbed import Testbed
+from ..trial import Trial
 from ..workload import ADDRESS, CANDIDATES, Workload
 
 ACCEPTED = "/run/accepted"
@@ -21,6 +22,12 @@ def pin_certificate(testbed: Testbed) -> None:
     testbed["client"].copy_text(PUBLIC_KEY, key)
 
 
+def leave_stale_lock(trial: Trial) -> None:
+    """A crash can leave a lock file. If it is empty or names another host, Dovecot waits two minutes for it."""
+    trial.primary().succeed("install -o vmail -g vmail /dev/null /srv/mail/shop/Maildir/dovecot-uidlist.lock")
+    trial.switch_over()
+
+
 WORKLOAD = Workload(
     title="Postfix and Dovecot",
     request=rf"printf 'Subject: order %s\r\n\r\n' $N | {SEND} && echo $N >> {ACCEPTED}",
@@ -28,4 +35,5 @@ WORKLOAD = Workload(
     processes="/usr/lib/postfix/sbin/master|qmgr -l|/usr/sbin/dovecot -F",
     kernels=CANDIDATES,
     after_guide=pin_certificate,
+    extra_check=leave_stale_lock,
 )
