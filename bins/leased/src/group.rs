@@ -374,11 +374,16 @@ impl GroupDriver {
             uplink_problem: self.fitness.uplink_problem(),
             unhealthy: self.fitness.sole_health_problem(),
             restrictions: self.eligibility.observed(),
+            outage: None,
         }
     }
 
     fn log(&mut self, config: &Config, me: &Node, event: Event) {
-        self.why = self.messages(config).log(&me.name, event);
+        let messages = MessageContext {
+            outage: self.outages.since_served_elsewhere(me.id),
+            ..self.messages(config)
+        };
+        self.why = messages.log(&me.name, event);
     }
 
     fn answer(&mut self, config: &Config, me: &Node, request: u64, verdict: RequestOutcome) {

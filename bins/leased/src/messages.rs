@@ -19,6 +19,8 @@ pub struct MessageContext<'a> {
     pub restrictions: &'a [Reason],
     /// The health problem, if it is the only reason that this node is not ready.
     pub unhealthy: Option<&'a str>,
+    /// The time since clients were last served, if another node served them.
+    pub outage: Option<Duration>,
 }
 
 impl MessageContext<'_> {
@@ -49,6 +51,10 @@ impl MessageContext<'_> {
                 from: Some(from),
                 took,
             } => vec![term(epoch), peer(from), time(took)],
+            Event::RoleUp { epoch, took } if let Some(outage) = self.outage => {
+                let outage = ("OUTAGE_USEC", outage.as_micros().to_string());
+                vec![term(epoch), time(took), outage]
+            }
             Event::Acquired { epoch, took, .. } | Event::RoleUp { epoch, took } => {
                 vec![term(epoch), time(took)]
             }

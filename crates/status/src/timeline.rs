@@ -232,7 +232,8 @@ fn build(
 
     // The end of an outage is logged only after the services' probation. Earlier releases logged it at once.
     let ended = restored.and_then(|it| it.at.checked_sub(it.age_us.parse().ok()?));
-    let last_served = restored.and_then(|it| {
+    // Until then, the start of the role tells when the outage began.
+    let last_served = restored.or(up).and_then(|it| {
         ended
             .unwrap_or(it.at)
             .checked_sub(it.outage_us.parse().ok()?)
@@ -501,6 +502,15 @@ mod tests {
             });
             assert_eq!(timeline_of(&records, None).out_ms, Some(out_ms));
         }
+    }
+
+    #[test]
+    fn an_outage_has_its_length_before_its_end_is_logged() {
+        let mut records = records();
+        let up = records.iter_mut().rfind(|it| it.id == id::ROLE_UP).unwrap();
+        up.outage_us = "9000000".into();
+        let epoch = up.epoch();
+        assert_eq!(timeline_of(&records, Some(epoch)).out_ms, Some(9000));
     }
 
     fn timeline(epoch: Option<u64>) -> Timeline {

@@ -42,6 +42,12 @@ impl OutageTracker {
         (*node == previous).then(|| outage.end.saturating_sub(outage.start))
     }
 
+    /// Returns the time since clients were last served, if a node other than `me` served them.
+    pub fn since_served_elsewhere(&self, me: NodeId) -> Option<Duration> {
+        let (node, at) = self.monitor.last_served()?;
+        (node != me).then(|| Duration::from_nanos(clock::now().boot).saturating_sub(at))
+    }
+
     /// Records a change of a unit's state.
     pub fn note_unit(&mut self, unit: &str, active: bool) {
         if active || !self.is_primary {
