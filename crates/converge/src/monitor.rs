@@ -153,7 +153,11 @@ impl Monitor {
                 return Ok(Outcome::Unchanged);
             }
             self.step = None;
-            return Plan::result(name).map(|()| Outcome::Pending(None));
+            return match Plan::result(name) {
+                // A step ends with the role. The next primary starts with the new configuration.
+                Err(_) if !primary::keeps_role(status) => Ok(Outcome::Pending(None)),
+                result => result.map(|()| Outcome::Pending(None)),
+            };
         }
         // An earlier instance of this service may have started a step.
         let has_step = file(name, "plan").exists() && is_running(&crate::step::unit(name));

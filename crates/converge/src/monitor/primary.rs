@@ -16,12 +16,17 @@ use hotspare_units::names::UnitNames;
 
 const APPLYING: &str = "applying the configuration to the running group";
 
-/// Returns whether the group runs, and nothing is about to stop it.
-fn is_steady(status: &GroupStatus, running: &Group) -> bool {
+/// Returns whether the gate is open, and the role is not being handed over.
+pub(super) fn keeps_role(status: &GroupStatus) -> bool {
     matches!(status.role, Role::Primary | Role::Starting)
-        && status.quorum
         && status.stopping.is_none()
         && open_file(&status.name).exists()
+}
+
+/// Returns whether the group runs, and nothing is about to stop it.
+fn is_steady(status: &GroupStatus, running: &Group) -> bool {
+    keeps_role(status)
+        && status.quorum
         && running
             .mounts()
             .all(|it| directories::is_mounted(&it.mount_point))
