@@ -8,7 +8,7 @@ use hotspare_daemon::{active_config, disk_socket, identity, permissions};
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::volume;
 use hotspare_ipc::status::voter::ClusterStatus;
-use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
+use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS, Role};
 use hotspare_node::active::{deferred_changes, last_applied};
 use hotspare_node::{control, revisions};
 use hotspare_os::paths::{self, REPLICAS_DIR};
@@ -21,6 +21,8 @@ const LEASED: &str = "hotspare-leased.service";
 const ARBITER: &str = "hotspare-arbiter.service";
 /// How long a daemon may take to reload the configuration.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a change waits for a switchover. It exceeds systemd's default timeout for a stop.
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.
 fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
@@ -185,9 +187,36 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
         .iter()
         .for_each(|why| say_error!("hotspare: {why}"));
 
-    let running = control::status(&call);
+    let running = status_after_switchover(&config, &call);
     check_step(&config, running.as_deref())?;
     with_approval(&config, || activate(&config, running.as_deref(), call))
+}
+
+/// Returns the lease client's status. If it must reload `config`, waits for a switchover that would delay that.
+fn status_after_switchover(
+    config: &Config,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply>,
+) -> Option<Box<NodeStatus>> {
+    let digest = format!("{:016x}", config.digest);
+    let moving = |status: &Option<Box<NodeStatus>>| {
+        let groups = &status.as_ref().filter(|it| it.config != digest)?.groups;
+        let mut groups = groups.iter().filter(|it| it.stopping.is_some());
+        groups
+            .find(|it| !matches!(it.role, Role::Lock | Role::Holder))
+            .map(|it| it.name.clone())
+    };
+
+    let status = control::status(&call);
+    let Some(group) = moving(&status) else {
+        return status;
+    };
+    say_error!("hotspare: waiting for {group} to finish its switchover");
+    wait::poll(
+        SWITCHOVER_TIMEOUT,
+        200,
+        || control::status(&call),
+        |status| moving(status).is_none(),
+    )
 }
 
 /// Reloads systemd and then each daemon in turn.

@@ -2,7 +2,7 @@
 
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{say, say_error};
-use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
+use hotspare_ipc::{CandidateSummary, ControlReply, ControlRequest, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 use hotspare_os::prelude::*;
 use hotspare_os::{paths, wait};
@@ -28,14 +28,23 @@ fn through_reload<T>(group: &str, mut request: impl FnMut() -> Result<T>) -> Res
     };
     let before = opened();
     request().or_else(|failure| {
-        let is_settled = |it: GroupStatus| it.holder.is_some() && it.stopping.is_none();
         let is_back = before.is_some()
             && failure.exit != Exit::NoPerm
             && wait::until(Duration::from_secs(2), 50, || opened() != before)
-            && wait::until(Duration::from_secs(120), 200, || {
-                group_status(group).is_some_and(is_settled)
-            });
+            && wait_for_handover(group);
         if is_back { request() } else { Err(failure) }
+    })
+}
+
+/// Waits until a lease client that has just started knows of a primary that is not stopping.
+fn wait_for_handover(group: &str) -> bool {
+    let is_known = |it: &CandidateSummary| it.reasons.is_some() && (it.ready || it.holder);
+    // This times out if a candidate is really unreachable or ineligible.
+    let _ = wait::until(Duration::from_secs(3), 50, || {
+        group_status(group).is_some_and(|it| it.candidates.iter().all(is_known))
+    });
+    wait::until(Duration::from_secs(120), 200, || {
+        group_status(group).is_some_and(|it| it.holder.is_some() && it.stopping.is_none())
     })
 }
 
@@ -78,7 +87,7 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit> {
         );
     }
 
-    let before = group_status(&group).map(|status| status.epoch);
+    let before = group_status(&group).and_then(|status| status.holder);
     let mut is_repeated = false;
     let reply = through_reload(&group, || {
         // The first request may have taken effect, and another would switch back.
@@ -86,7 +95,7 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit> {
             .then(|| group_status(&group))
             .flatten();
         match now
-            .filter(|it| Some(it.epoch) != before)
+            .filter(|it| it.holder != before)
             .and_then(|it| it.holder)
         {
             Some(holder) => Ok(ControlReply::Done {
@@ -108,9 +117,18 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit> {
         .and_then(|status| status.holder)
     {
         Some(holder) if to.as_ref() == Some(&holder) => format!("{holder} is already primary"),
+        _ if names_node(&group) => into_result(reply).help(format!(
+            "To name the new primary, run: hotspare switchover --to {group}"
+        ))?,
         _ => into_result(reply)?,
     };
     wait_for_start(group, to, moved)
+}
+
+/// Returns whether `name` is a node's, and no group's.
+fn names_node(name: &str) -> bool {
+    hotspare_node::node::config()
+        .is_some_and(|it| it.group(name).is_none() && it.nodes.iter().any(|it| it.name == name))
 }
 
 /// Switches `group` over to `to`. A node that is not a candidate forwards the request to `to` over ssh.

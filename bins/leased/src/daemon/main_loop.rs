@@ -172,12 +172,13 @@ impl Daemon {
             .min(self.fencing.deadline())
     }
 
-    /// Returns the groups for which a reload waits, however long their primary takes to stop. That node would
-    /// otherwise stop its services for a successor that is no longer ready.
+    /// Returns the groups for which a reload waits, however long their primary takes to stop. After a reload, that
+    /// node would have forgotten its successor, and the successor would no longer be ready.
     fn successions(&self, shutdown: Shutdown) -> impl Iterator<Item = &GroupDriver> {
-        self.groups
-            .values()
-            .filter(move |run| shutdown == Shutdown::Reexec && run.lease.is_successor())
+        self.groups.values().filter(move |run| {
+            shutdown == Shutdown::Reexec
+                && (run.lease.is_successor() || run.lease.yielding().is_some())
+        })
     }
 
     fn may_leave(&self, shutdown: Shutdown, waited: Duration) -> bool {
@@ -191,11 +192,12 @@ impl Daemon {
     fn log_delays(&self, shutdown: Shutdown) {
         for run in self.successions(shutdown) {
             tracing::info!(
-                "{}: delaying the reload until this node has taken over",
+                "{}: delaying the reload until the group has moved",
                 run.config.name
             );
         }
-        for run in self.groups.values().filter(|run| run.is_handing_over()) {
+        let lingers = |run: &&GroupDriver| shutdown == Shutdown::Exit && run.is_handing_over();
+        for run in self.groups.values().filter(lingers) {
             tracing::info!(
                 "{}: delaying shutdown for up to {} s to finish the handover",
                 run.config.name,

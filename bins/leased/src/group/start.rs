@@ -7,7 +7,10 @@ use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Epoch, NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_ipc::ControlReply;
+use hotspare_ipc::gate_files::open_file;
+use hotspare_os::paths::SERVED;
 use hotspare_wire::{StartProgress, StartState};
+use std::path::Path;
 use std::time::Duration;
 
 /// Interval between queries to another node.
@@ -132,12 +135,19 @@ impl GroupDriver {
                 && status
                     .lease_term
                     .is_some_and(|value| value.epoch == start.epoch);
-            match self.starts.up.is_none() && is_up || self.config.is_lock() {
+            match self.starts.up.is_none() && is_up && self.has_served() || self.config.is_lock() {
                 true => start.state = StartState::Up, // started before a daemon restart, or a lock
                 false => start.units = self.strays.starting(),
             }
         }
         Some(start)
+    }
+
+    /// Returns false while the addresses wait for the services. A resumed term counts as up even during its start.
+    fn has_served(&self) -> bool {
+        let name = &self.config.name;
+        let has_no_address = open_file(name).metadata().is_ok_and(|it| it.len() == 0);
+        has_no_address || Path::new(SERVED).join(name).exists()
     }
 
     /// Returns whether the role has been up for `span`, or since before this daemon started.
