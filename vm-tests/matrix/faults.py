@@ -183,7 +183,9 @@ def reboot(trial: Trial) -> None:
 
 
 def cold_start(trial: Trial) -> None:
-    for name in VOTERS:
+    # A primary that outlived its standby would put the user's own replicas ahead of that node.
+    primary = trial.primary()
+    for name in sorted(VOTERS, key=lambda name: name != primary.name):
         trial.testbed[name].crash()
     for name in VOTERS:
         trial.testbed[name].start()

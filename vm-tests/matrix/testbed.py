@@ -205,7 +205,7 @@ class Testbed:
             text = machine.console.read_text(errors="replace")[-4000:] if machine.console.exists() else ""
             if machine.process and machine.process.poll() is None:
                 machine.thaw()
-                text += machine.run("set +e; journalctl -o short-precise -n 5000; systemctl list-jobs; hotspare status -v", 60)[1]
+                text += machine.run("set +e; journalctl -o short-precise -n 5000; tail -v -n 200 /var/log/postgresql/*.log 2>/dev/null; systemctl list-jobs; hotspare status -v", 60)[1]
             (directory / f"{name}.log").write_text(text)
 
     def release(self) -> None:
