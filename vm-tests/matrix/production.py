@@ -170,6 +170,10 @@ def check_mariadb(trial: Trial) -> None:
     last = replicated_mariadb.sql(primary, "SELECT MAX(id) FROM shop.orders")
     orders = replicated_mariadb.mariadb(f"SELECT MD5(GROUP_CONCAT(id ORDER BY id)) FROM shop.orders WHERE id <= {last}")
     has_all = f"{orders} | grep -x {primary.succeed(orders).strip()}"
+    # The guide's remedy for a replica that has connected before a crashed primary had replayed its last transaction.
+    if "Last_IO_Errno: 1236" in client.succeed("mariadb --skip-ssl -Ee 'SHOW SLAVE STATUS'"):
+        trial.testbed.log.info("the user's replica has stopped with error 1236; starting it again")
+        replicated_mariadb.sql(client, "START SLAVE")
     for node in (trial.other(primary), client):
         node.wait_until_succeeds(has_all, timeout=TIMEOUT)
     expect_equal("the checksums", [replicated_mariadb.describe_samples(node) for node in (primary, trial.other(primary), client)])
