@@ -1,7 +1,7 @@
 # A disk that all nodes see is one more link: when no network is left, each of them knows of the other that it lives. And it takes a pill there: a holder
 # that nobody hears any more resets itself when it is told to, and its next boot is the proof that its lease is over.
 # Fencing can start with a fifth of the lease left, and the holder must reset and boot within that time. Hence the long lease.
-# lab-config: outage-budget "44s"; proof "power-off" "reset"
+# lab-config: outage-budget "55s"; proof "power-off" "reset"
 FILE = "etc/hotspare/cluster.kdl"
 DISK = "/srv/beats"
 beats = alpha.root.parent.parent / "beats"
@@ -58,8 +58,8 @@ with subtest("the holder is cut off: it takes the pill, resets itself, and its n
     lives = alpha.lives
     alpha.block()
     alpha.wait_for_shutdown(timeout=60)
-    # A container boots faster than the three heartbeats that the proof must miss.
-    beta.succeed("sleep 1")
+    # The proof needs three missed heartbeats (1.5 s) and may begin to count them a poll later. A container boots faster.
+    beta.succeed("sleep 2.5")
     alpha.start()
     beta.wait_until_succeeds("journalctl -o cat | grep 'fenced alpha (proof: reset, level 1'", timeout=60)
     beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is fenced: its lease ends .* early'")
