@@ -37,7 +37,7 @@ with subtest("other voters (hotspare-arbiter(8)): refused while it runs; after a
     alpha.require_unit_state("cluster-primary.target")
     for node in (alpha, beta, witness):
         node.execute("systemctl stop cluster-primary.target cluster-standby.target")
-        node.succeed(f"systemctl stop {daemons}; rm -rf /var/lib/hotspare-arbiter/lab; systemctl daemon-reload")
+        node.succeed(f"systemctl stop {daemons}; rm -rf /var/lib/hotspare-arbiter/lab; hotspare apply")
     for node in (alpha, beta):
         node.execute(f"systemctl start {daemons}")  # beta votes no more: its arbiter says so and ends
         node.succeed("systemctl start cluster-standby.target")

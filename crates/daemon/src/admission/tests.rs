@@ -138,6 +138,21 @@ fn voter_changes_are_refused_on_every_node() {
 }
 
 #[test]
+fn a_voter_loads_other_voters_only_if_it_stores_no_votes() {
+    let fewer = THREE.replace("voters \"alpha\" \"beta\" \"witness\"", "voters \"alpha\"");
+    let (before, after) = (read(THREE), read(&fewer));
+    for lacks_registers in [false, true] {
+        let facts = Facts {
+            me: "alpha".into(),
+            lacks_registers,
+            ..Facts::default()
+        };
+        let lines = refusals(&before, &after, &facts);
+        assert_eq!(lines.is_empty(), lacks_registers, "{lines:?}");
+    }
+}
+
+#[test]
 fn voters_change_only_when_forced() {
     let text = include_str!("../../../../kdl-examples/forced.kdl");
     let lost = Config::parse("forced.kdl", text).unwrap();
