@@ -19,19 +19,9 @@ pub fn apply(raw: &RawConfig, groups: &mut [Group], problems: &mut Vec<Problem>)
     }
 
     for (raw_group, group) in raw.groups.iter().zip(groups) {
-        if raw.defaults.is_some() {
-            apply_to_group(raw_group, group, problems);
-            continue;
-        }
-        let import = raw_group.import_from.as_ref().map(|it| it.span);
-        let volumes = raw_group.volumes.iter();
-        let creations = volumes.filter_map(|volume| Some(volume.create.as_ref()?.span));
-        for span in import.into_iter().chain(creations) {
-            let help = format!("add this line at the top: defaults \"{DEFAULTS}\"");
-            report(problems, span, "this setting needs `defaults`", help);
-        }
+        apply_to_group(raw_group, group, problems);
     }
-    raw.defaults.is_some()
+    true
 }
 
 fn apply_to_group(raw: &RawGroup, group: &mut Group, problems: &mut Vec<Problem>) {
@@ -99,7 +89,7 @@ mod tests {
             [hang, config.suspends(group), group.enforces_footprint]
         };
         let explicit = "on-hang warn; on-quorum-loss kill; footprint warn";
-        assert_eq!(settings("", ""), [false; 3]);
+        assert_eq!(settings("", ""), [true; 3]);
         assert_eq!(settings("defaults \"0.7\"", ""), [true; 3]);
         assert_eq!(settings("defaults \"0.7\"", explicit), [false; 3]);
     }
@@ -112,8 +102,6 @@ mod tests {
         assert_eq!(config.groups[0].volumes[0].size, Some(1 << 30));
 
         for (head, group, error) in [
-            ("", file.clone(), "needs `defaults`"),
-            ("", "import-from alpha".into(), "needs `defaults`"),
             ("defaults \"0.8\"", String::new(), "unknown defaults"),
             (
                 "defaults \"0.7\"",
