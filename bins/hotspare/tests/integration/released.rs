@@ -36,6 +36,7 @@ fn in_each_release(name: &str) -> impl Iterator<Item = PathBuf> {
     entries
         .filter(|it| it.is_dir())
         .map(move |it| it.join(name))
+        .filter(|it| it.exists())
 }
 
 fn read_text(name: impl AsRef<Path>) -> String {
