@@ -53,6 +53,7 @@ unit: unittools  ## Run unit, golden-file and command-line tests; UNIT_TESTS=qui
 	cargo nextest run --workspace $(addprefix --profile=,$(UNIT_TESTS))
 ifneq ($(UNIT_TESTS),quick)
 	python3 -B vm-tests/driver/test_preparation.py
+	python3 -B vm-tests/driver/test_machine.py
 	python3 -B vm-tests/driver/test_matrix.py
 	python3 -B vm-tests/driver/test_full_run.py
 endif

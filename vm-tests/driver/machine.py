@@ -12,6 +12,12 @@ import sys
 import time
 from contextlib import contextmanager
 
+TIMED_OUT = 124
+# A command that ends with one of these statuses has not given an answer, so it has not failed in the sense of a scenario.
+NO_ANSWER = {TIMED_OUT: "timed out", 126: "is not executable", 127: "was not found"}
+# A pipeline has the status of its last failed command, so `grep` would hide those statuses.
+CHECK_PIPELINE = """trap 'for status in "${PIPESTATUS[@]}"; do case $status in 124|126|127) exit $status; esac; done' EXIT"""
+
 
 def until(check, timeout: float, pause: float = 0.05):
     """Asks `check` for what it waits for until it has it, for at most so many seconds: nothing tells of it across a namespace border."""
@@ -98,11 +104,18 @@ class Machine:
             output += text
         return output
 
+    def _has_failed(self, command: str, timeout: int | None) -> tuple[bool, str]:
+        """Runs a command that is expected to fail. Raises an error if it hangs or cannot be run."""
+        status, text = self.execute(f"{CHECK_PIPELINE}; {command}" if "|" in command else command, timeout=timeout)
+        if status in NO_ANSWER:
+            raise RequestedAssertionFailed(f"{self.name}: `{command}` {NO_ANSWER[status]} (exit code {status})\n{text}")
+        return status != 0, text
+
     def fail(self, *commands: str, timeout: int | None = None) -> str:
         output = ""
         for command in commands:
-            status, text = self.execute(up_to_now(command), timeout=timeout)
-            if status == 0:
+            has_failed, text = self._has_failed(up_to_now(command), timeout)
+            if not has_failed:
                 raise RequestedAssertionFailed(f"{self.name}: `{command}` unexpectedly succeeded\n{text}")
             output += text
         return output
@@ -127,11 +140,7 @@ class Machine:
         return self._until(f"`{command}` should succeed", check, timeout)
 
     def wait_until_fails(self, command: str, timeout: int = 30) -> str:
-        def check():
-            status, text = self.execute(command)
-            return status != 0, text
-
-        return self._until(f"`{command}` should fail", check, timeout)
+        return self._until(f"`{command}` should fail", lambda: self._has_failed(command, max(timeout, 30)), timeout)
 
     # ---- units ----
 

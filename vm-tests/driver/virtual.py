@@ -17,7 +17,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from machine import Log, MachineError
+from machine import TIMED_OUT, Log, MachineError
 from nspawn import NETWORKS, Nspawn, sh
 
 # Beside what a container has; the kernel comes from whoever runs the machine.
@@ -57,8 +57,10 @@ echo hello >&3
 while read -r id limit text <&3; do
     (
         printf %s "$text" | base64 -d > /run/lab-$id
+        SECONDS=0
         timeout -k 5 "$limit" bash /run/lab-$id > /run/lab-$id.out 2>&1 < /dev/null
         status=$?
+        [ $status != 137 ] || [ $SECONDS -le "${{limit%.*}}" ] || status=124  # it had to be killed after the timeout
         printf '%s %s %s\\n' "$id" "$status" "$(base64 -w0 /run/lab-$id.out)" >&3
         rm -f /run/lab-$id /run/lab-$id.out
     ) 3>&3
@@ -158,12 +160,12 @@ class Virtual(Nspawn):
         try:
             self.agent.sendall(f"{self.commands} {limit} {text}\n".encode())
         except OSError:
-            return 124, self._last_words()
+            return TIMED_OUT, self._last_words()
         while line := self._line(time.monotonic() + limit + 30):
             words = line.decode(errors="replace").split(" ")
             if words[0] == str(self.commands):
                 return int(words[1]), base64.b64decode(words[2]).decode(errors="replace") if len(words) > 2 else ""
-        return 124, self._last_words()
+        return TIMED_OUT, self._last_words()
 
     def _last_words(self) -> str:
         """Of a machine that does not answer: what its kernel said last."""

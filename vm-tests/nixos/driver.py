@@ -9,6 +9,9 @@ _driver_execute = _Machine.execute
 _TIMEOUT = 120
 # Scenarios run shell commands as transient units, which have no usable default PATH on NixOS.
 _INHERIT_PATH = 'systemd-run() { command systemd-run --setenv=PATH "$@"; }'
+# As in vm-tests/driver/machine.py.
+_NO_ANSWER = {124: "timed out", 126: "is not executable", 127: "was not found"}
+_CHECK_PIPELINE = """trap 'for status in "${PIPESTATUS[@]}"; do case $status in 124|126|127) exit $status; esac; done' EXIT"""
 
 
 def _execute(self, command, *args, **kwargs):
@@ -18,12 +21,28 @@ def _execute(self, command, *args, **kwargs):
     return _driver_execute(self, f"exec 2>&1; {_INHERIT_PATH}; {command}", *args, **kwargs)
 
 
+def _execute_failing(self, command, timeout):
+    """Runs a command that is expected to fail. Unlike the NixOS driver, it does not accept one that hangs or cannot be run."""
+    status, output = self.execute(f"{_CHECK_PIPELINE}; {command}" if "|" in command else command, timeout=timeout)
+    assert status not in _NO_ANSWER, f"{self.name}: `{command}` {_NO_ANSWER[status]} (exit code {status})\n{output}"
+    return status, output
+
+
+def _fail(self, *commands, timeout=None):
+    outputs = []
+    for command in commands:
+        status, output = _execute_failing(self, command, timeout)
+        assert status != 0, f"{self.name}: `{command}` unexpectedly succeeded\n{output}"
+        outputs.append(output)
+    return "".join(outputs)
+
+
 def _poll(self, command, success, timeout):
     """Polls faster than the NixOS driver's one second, which is about as long as a lease."""
     deadline = time.monotonic() + timeout
     while True:
         started = time.monotonic()
-        status, output = self.execute(command, timeout=timeout)
+        status, output = self.execute(command, timeout=timeout) if success else _execute_failing(self, command, max(timeout, 30))
         if (status == 0) == success:
             return output
         assert time.monotonic() < deadline, f"{self.name}: `{command}` still exits with status {status} after {timeout} s\n{output}"
@@ -66,6 +85,7 @@ def _copy_text(self, path, text):
 
 
 _Machine.execute = _execute
+_Machine.fail = _fail
 _Machine.wait_for_unit = _wait_for_unit
 _Machine.wait_until_succeeds = lambda self, command, timeout=_TIMEOUT: _poll(self, command, True, timeout)
 _Machine.wait_until_fails = lambda self, command, timeout=_TIMEOUT: _poll(self, command, False, timeout)

@@ -75,7 +75,7 @@ with subtest("a held lock that is given a unit is not released before its job ha
     alpha.wait_until_succeeds("journalctl -u hotspare-leased | grep 'no longer a lock'")
     alpha.wait_until_fails("pgrep -fx 'sleep 1005'")
     # Without the stop proof, the lease runs out, which takes 18 s or more.
-    alpha.fail("timeout 8 sh -c 'until systemctl is-active third; do sleep 0.1; done'")
+    alpha.succeed("for _ in $(seq 80); do if systemctl is-active third; then exit 1; fi; sleep 0.1; done")
     alpha.succeed("systemctl kill --kill-whom=main --signal=CONT slow")
     alpha.wait_until_fails("systemctl is-active slow")
     alpha.wait_until_succeeds("journalctl -o cat -u hotspare-leased | grep 'jobs: released .* expired at the gate'")

@@ -14,7 +14,7 @@ with subtest("the standby loses power during a long last pass"):
     alpha.wait_for_file("/run/last", timeout=120)
     beta.crash()
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'a volume command was moving the data'")
-    beta.fail("timeout 12 sh -c 'until [ -s /root/acknowledged ]; do sleep 0.5; done'")
+    beta.succeed("sleep 12; test ! -s /root/acknowledged")
 
 with subtest("the command rolls back, and can be repeated"):
     alpha.succeed("touch /run/go")

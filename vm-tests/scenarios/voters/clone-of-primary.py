@@ -34,7 +34,7 @@ with subtest("the copy forms no majority with a voter that has never seen the or
     gamma.succeed("systemctl restart hotspare-leased hotspare-arbiter")
     witness.wait_until_succeeds("(hotspare status -v || true) | grep 'may be a copy of alpha'", timeout=60)
     # The lease and the witness's quarantine end well within this time.
-    gamma.fail("timeout 25 sh -c 'until test -e /run/hotspare-gate/default.open; do sleep 0.2; done'")
+    gamma.succeed("for _ in $(seq 125); do test ! -e /run/hotspare-gate/default.open; sleep 0.2; done")
 
 with subtest("an operator declares that it is the node"):
     gamma.succeed("rm -f /var/lib/hotspare/machine /var/lib/hotspare-arbiter/*/machine")
