@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 from typing import BinaryIO
 
-from machine import Log, Machine, MachineError, until
+from machine import TIMED_OUT, Log, Machine, MachineError, until
 
 CGROUPS = Path("/sys/fs/cgroup")
 # One address block for each network (RFC 5737, RFC 3849); machines are numbered in sorted order.
@@ -146,7 +146,7 @@ class Nspawn(Machine):
                 env=environment, timeout=timeout, check=False, process_group=0,  # so that `kill 0` cannot reach the runner
             )
         except subprocess.TimeoutExpired as late:
-            return 124, (late.stdout or b"").decode(errors="replace")
+            return TIMED_OUT, (late.stdout or b"").decode(errors="replace")
         return done.returncode, done.stdout.decode(errors="replace")
 
     # ---- faults ----
@@ -165,6 +165,15 @@ class Nspawn(Machine):
 
     def unblock_network(self, vlan: int) -> None:
         sh("ip", "link", "set", self._veth(vlan), "master", f"br{vlan}")
+
+    def fault(self) -> str:
+        """Returns the fault from which this machine has not been released, or an empty string."""
+        if not self.process or self.process.poll() is not None:
+            return "off"
+        if (self.cgroup / "cgroup.freeze").read_text().strip() == "1":
+            return "frozen"
+        is_connected = all(" master " in sh("ip", "-o", "link", "show", self._veth(vlan)) for vlan in NETWORKS)
+        return "" if is_connected else "disconnected"
 
     def crash(self) -> None:
         """Pulls the plug."""

@@ -47,8 +47,8 @@ ADDRESS_ONLY = "hotspare, default, only an address"
 TUNED = "keepalived, adverts 0.1 s (no quorum)"
 # The role moves more often in a benchmark than it should in an hour.
 STACKS = [
-    ("hotspare, default (lease 1.8 s, quorum)", 'moves-per-hour 0; on-quorum-loss "suspend"', None),
-    ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', 'moves-per-hour 0; on-quorum-loss "suspend"; outage-budget "550ms"', None),
+    ("hotspare, default (lease 1.8 s, quorum)", 'moves-per-hour 0', None),
+    ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', 'moves-per-hour 0; outage-budget "550ms"', None),
     (ADDRESS_ONLY, "moves-per-hour 0", None),
     ("keepalived, default (adverts 1 s, no quorum)", "", vrrp("1")),
     (TUNED, "", vrrp("0.1")),

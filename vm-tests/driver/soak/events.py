@@ -93,8 +93,8 @@ class Events:
     def use_new_features(self) -> None:
         self._disturb("store")
         node = self.site.nodes[0]
-        settings = 'on-quorum-loss "suspend"; sync-path "/etc/ledger.conf"; probe "http" "http://127.0.0.1:9001/"'
-        node.succeed(f"sed -i -e /on-quorum-loss/d -e '/unit.*ledger/a {settings}' {CONFIG}")
+        settings = 'sync-path "/etc/ledger.conf"; probe "http" "http://127.0.0.1:9001/"'
+        node.succeed(f"sed -i -e /sync-path/d -e '/unit.*ledger/a {settings}' {CONFIG}")
         self._run(node, "push")
         self._run(node, f"drift --group store --copy-from {self.site.holders('store')[0].name} --yes")
         node.succeed(f"{SETUP} --group web --address {ADDRESSES['web']}/24 --check nginx.service")

@@ -1,5 +1,5 @@
-# The primary is cut off from everyone, with a busy service that ignores SIGTERM: nothing of it runs or answers when the
-# other side starts. When the cut heals it is standby. A cut on one of two networks changes nothing.
+# The primary is cut off from everyone, with a busy service that ignores SIGTERM: it is frozen and answers nobody when the
+# other side starts. When the cut heals it is killed. A cut on one of two networks changes nothing.
 # lab-nixos: yes
 import json
 
@@ -25,14 +25,15 @@ with subtest("cut off from everyone: the other side leads, and by then nothing r
     alpha.block()
     beta.wait_for_unit("cluster-lease.service")
     alpha.fail("ip -o addr show to 192.0.2.100 | grep .")
-    alpha.succeed("! grep 'populated 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
+    alpha.succeed("grep -x 'frozen 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
     beta.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
-    alpha.wait_for_unit("cluster-standby.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 1 of 3 voters answer'")  # they answered a moment ago
-    assert "killing all processes of the group" in alpha.succeed("hotspare events")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF.*suspended'")
 
-with subtest("the cut heals: it is standby"):
+with subtest("the cut heals: its group is killed, and it is standby"):
     alpha.unblock()
+    alpha.wait_for_unit("cluster-standby.target")
+    alpha.succeed("! grep 'populated 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
+    assert "killing all processes of the group" in alpha.succeed("hotspare events")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'")
     beta.require_unit_state("cluster-primary.target")
     client.succeed("systemctl stop watcher")

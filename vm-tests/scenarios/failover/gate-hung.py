@@ -1,6 +1,8 @@
-# A hung gate costs nothing while the lease is renewed, and its group ends with the lease even if systemd is busy too.
+# A hung gate costs nothing while the lease is renewed, and its group is frozen when the lease ends even if systemd is busy too.
 # lab-config: outage-budget "3s"; hold-down "1s"
 import time
+
+from fixtures.hiccups import IS_FROZEN
 
 GENERATOR = "/etc/systemd/system-generators/slow"
 start_all()
@@ -17,11 +19,11 @@ with subtest("the gate and systemd stand still for longer than a lease"):
     alpha.succeed(f"grep -qa nginx /proc/{service}/cmdline")
     client.succeed("curl -sf http://vip/who | grep -x alpha")
 
-with subtest("the lease client and vip-claim stand still too: the group is gone when the successor's gate opens"):
+with subtest("the lease client and vip-claim stand still too: the group is frozen when the successor's gate opens"):
     alpha.succeed("cd /sys/fs/cgroup; kill -STOP $(find . -path '*/cluster-address-*/cgroup.procs' -o -path '*/hotspare-leased.service/cgroup.procs' | xargs cat)")
-    gone = alpha.succeed(f"while grep -qa nginx /proc/{service}/cmdline || test -n \"$(ip -o addr show to 192.0.2.100)\"; do sleep 0.02; done; date +%s.%N", timeout=20)
+    frozen = alpha.succeed(f"while ! {IS_FROZEN} >/dev/null || test -n \"$(ip -o addr show to 192.0.2.100)\"; do sleep 0.02; done; date +%s.%N", timeout=20)
     beta.wait_for_unit("cluster-up.service")
-    margin = float(beta.succeed("date -r /run/hotspare-gate/default.open +%s.%N")) - float(gone)
+    margin = float(beta.succeed("date -r /run/hotspare-gate/default.open +%s.%N")) - float(frozen)
     log.info(f"margin: {margin:.3f} s")
     t.assertGreater(margin, 0)
 

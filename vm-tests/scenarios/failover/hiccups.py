@@ -1,6 +1,6 @@
 # With the default budget, stalls, a reboot of the switch, a snapshot and our own commands restart no service, break no
 # connection and drop no replica.
-# lab-config: on-quorum-loss "suspend"; volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; unit "sink.service"; probe "http" "http://127.0.0.1/who"
+# lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; unit "sink.service"; probe "http" "http://127.0.0.1/who"
 # lab-slow: yes
 import time
 from contextlib import contextmanager

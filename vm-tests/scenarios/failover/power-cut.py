@@ -1,7 +1,6 @@
 # The primary loses its power: the standby serves, and nobody else is needed. Power returns: nothing fails back by
 # itself, and the returning node stands by.
 # lab-nixos: yes
-# lab-healthy: yes
 import json
 
 start_all()

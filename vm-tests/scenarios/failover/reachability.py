@@ -79,12 +79,11 @@ with subtest("a primary with a dead port hands over, with only a crossover cable
     for figure in (reported, timeline["out_ms"]):
         t.assertAlmostEqual(figure - startup, measured, delta=1500)
 
-with subtest("a newly applied probe is pending, and the status stays OK"):
+with subtest("a newly applied probe starts, and the status returns to OK"):
     for node in NODES:
         node.succeed("""sed -i 's|^    unit .*|&; probe "tcp" "127.0.0.1:80"|' /etc/hotspare/cluster.kdl; hotspare apply""")
-    time.sleep(5)
+    beta.wait_for_unit("cluster-probe-1.service")
     wait_for(HEALTHY)
-    assert "pending" in beta.succeed("hotspare status")
 
 with subtest("the start and the end of an outage are journal events"):
     events = alpha.succeed("hotspare events --json") + beta.succeed("hotspare events --json")

@@ -1,5 +1,5 @@
 # No request to systemd lets a suspended service run beside its successor, even if the gate hangs.
-# lab-config: unit "ticker.service"; on-quorum-loss "suspend"; hold-down "1s"; outage-budget "4s"
+# lab-config: unit "ticker.service"; hold-down "1s"; outage-budget "4s"
 from fixtures.hiccups import IS_FROZEN, blackout, protected
 
 # It writes without a fork, so that a thaw of a few milliseconds shows.

@@ -1,6 +1,6 @@
 # A suspended group continues with its processes when the network returns. It is killed if another node has taken over,
 # or if its gate, its lease client or its machine stops.
-# lab-config: on-quorum-loss "suspend"; hold-down "1s"
+# lab-config: hold-down "1s"
 from fixtures.hiccups import IS_FROZEN, blackout, protected, undisturbed
 
 start_all()

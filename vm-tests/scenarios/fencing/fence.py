@@ -1,5 +1,6 @@
 # A power switch, asked over the network by a fence agent and by a program: a node that is switched off is proven to be off, its role moves, and it is
 # switched on again; a switch that lies proves nothing, and of one that does not answer the next level takes the place.
+# lab-unhealthy: beta's configuration names a fence device that does not answer
 from power import ADDRESS, LINE, PORT, Power
 
 FILE = "/etc/hotspare/cluster.kdl"

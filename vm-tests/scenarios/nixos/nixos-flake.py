@@ -1,5 +1,4 @@
 # The flake in docs/nixos.md serves nginx, survives a power cut, and is upgraded and rolled back without a failover.
-# lab-healthy: yes
 from fixtures.nixos_steps import HOSTNAME_PAGE, switch_command, switch_without_failover, wait_until_healthy
 from machines.nixos_store import documented
 

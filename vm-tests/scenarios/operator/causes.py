@@ -1,6 +1,7 @@
 # Comments that differ between nodes raise no alarm, and status tells why a voter that is up does not vote.
 # lab-packages: openssh-server openssh-client
 # lab-config: outage-budget "5s"; hold-down "1s"
+# lab-unhealthy: the witness has another key
 from manual_pair import wait_for_status
 from packages import logins
 

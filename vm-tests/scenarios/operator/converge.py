@@ -1,4 +1,4 @@
-# With `defaults`, a running group follows each edit by itself, in any order of the nodes, and what the edit does not touch keeps running.
+# A running group follows each edit by itself, in any order of the nodes, and what the edit does not touch keeps running.
 # lab-packages: libnbd-bin fuse3 e2fsprogs
 from fixtures.convergence import FILES, assert_nothing_lost, invocations, is_writing_to_volume, notices, wait_for, wait_until_settled, writer_unit
 
@@ -13,7 +13,7 @@ def render():
     data = ['backing "/var/lib/data.img"', f'create size="{size}"', 'mount "/srv/data" type="ext4"', *binds]
     storage = ["\n".join(['volume "data" {', *data, "}"])] if size else []
     group = "\n".join(['candidates "alpha" "beta"', 'outage-budget "6s"', 'hold-down "1s"', *storage, *volumes, *lines])
-    return f'defaults "0.7"\n{NODES}group "default" {{\n{group}\n}}\n' + "\n".join(groups)
+    return f'{NODES}group "default" {{\n{group}\n}}\n' + "\n".join(groups)
 
 
 def deploy(*nodes):

@@ -1,6 +1,7 @@
 # `hotspare doctor` on a healthy node, and then with one thing after the other that stands in the way; the rows of the table
 # "your unit is" of docs/configuration.md, on the real systemd.
 # lab-config: unit "once.service"; unit "lazy.service"; unit "inst@one.service"; unit "shop.target"
+# lab-unhealthy: beta's voter is stopped, and its configuration differs
 import json
 
 

@@ -1,5 +1,6 @@
 # Stock machines that have only what `cargo install --git URL` leaves: the programs bring their units, and a cluster is made and taken away again.
 # lab-stock: trixie
+# lab-unhealthy: hotspare is removed from both candidates
 import shutil
 
 from cluster import PROGRAMS

@@ -27,7 +27,7 @@ with subtest("a configuration that the standby's service refuses: found without 
     status(alpha, "no standby: default runs on alpha", "nginx.service: cannot start on this node: unexpected end of file", "on beta, run `hotspare health`")
     beta.fail("systemctl is-active nginx")
     assert "/usr/sbin/nginx -t -q" in beta.fail("hotspare health")
-    t.assertIn("cannot start on this node", str(false_alarms.alarms(alpha)))  # the negative control of `lab-healthy`
+    t.assertIn("cannot start on this node", str(false_alarms.alarms(alpha)))  # the negative control of the check for false alarms
     beta.succeed("rm /etc/nginx/conf.d/broken.conf; hotspare doctor --start")
     alpha.wait_until_succeeds("hotspare status")
 

@@ -12,9 +12,9 @@ with subtest("force overrides the file, more than once"):
     beta.crash()
     witness.crash()
     alpha.wait_until_succeeds("hotspare status --json | jq -e 'all(.groups[].voters[]; .name == \"alpha\" or (.answering | not))'")
-    alpha.wait_until_fails("systemctl is-active nginx.service")
+    alpha.wait_until_succeeds("grep -x 'frozen 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
     t.assertIn("is read-only", alpha.succeed("hotspare force --lost beta --lost witness --reason 'the other site is destroyed'"))
-    alpha.wait_until_succeeds("systemctl is-active cluster-up.service", timeout=60)
+    client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x alpha", timeout=60)
     alpha.succeed("hotspare force --back beta; grep 'back beta' /etc/hotspare/cluster.kdl")
 
 with subtest("events are explained without a journal catalog"):

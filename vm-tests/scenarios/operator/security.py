@@ -1,5 +1,6 @@
 # What systemd-analyze says of the exposure of each daemon: arbiter at most 1.5, and no daemon ever worse than it is now.
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }
+# lab-unhealthy: the volume is never created
 start_all()
 alpha.wait_for_unit("hotspare-leased.service")
 RATCHET = {"hotspare-arbiter": 1.5, "hotspare-leased": 1.5, "hotspare-heartbeat": 1.5, "cluster-lease": 5.9, "cluster-address-1": 5.7, "hotspare-replicate@data": 2.9, "hotspare-volume@data": 4.5}

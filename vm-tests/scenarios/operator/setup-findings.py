@@ -77,7 +77,7 @@ with subtest("the plan has every finding, and a dry run changes nothing"):
 
 with subtest("the new cluster has its checks, and does not report what was confirmed"):
     run(alpha, COMMAND)
-    for line in ('defaults "0.7"', 'probe "http"', 'uplink "ping"'):
+    for line in ('probe "http"', 'uplink "ping"'):
         t.assertIn(line, beta.succeed("cat /etc/hotspare/cluster.kdl"))
     refuse(alpha, f"{COMMAND} --probe 127.0.0.1:81", 'lacks `probe "tcp"')
     assert_quiet()

@@ -1,12 +1,11 @@
 # A switchover reports its real result, and raises no false alarm, if it overlaps a change or a restart of a lease client.
 # lab-slow: yes
-# lab-healthy: yes
 CONFIG = "/etc/hotspare/cluster.kdl"
 NODES = (alpha.root / CONFIG[1:]).read_text().split("group")[0]
 GROUP = 'candidates "alpha" "beta"; outage-budget "6s"; address "192.0.2.100/24" interface="eth1"; unit "nginx.service"; unit "worker.service"'
 WAIT = "sh -c 'while [ -e /run/hold-{} ]; do sleep 0.1; done'"
 FILES = {
-    CONFIG[1:]: f'defaults "0.7"\n{NODES}group "default" {{ {GROUP}; }}\n',
+    CONFIG[1:]: f'{NODES}group "default" {{ {GROUP}; }}\n',
     "etc/systemd/system/nginx.service.d/hold.conf": f"[Service]\nTimeoutStopSec=60\nExecStartPre={WAIT.format('start')}\nExecStop={WAIT.format('stop')}\n",
     "etc/systemd/system/worker.service": f"[Service]\nExecStart=sleep infinity\nExecStop={WAIT.format('worker')}\n",
 }

@@ -2,6 +2,7 @@
 # over in order: services stop, emptiness is proven, a ready successor is named. On a minority it is refused with a
 # reason; with `hotspare switchover` the standby's services keep their PIDs then.
 # lab-config: standby-unit "keeper.service"
+# lab-unhealthy: nginx cannot start on beta
 import json
 import re
 

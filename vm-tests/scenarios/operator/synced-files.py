@@ -1,7 +1,6 @@
 # `setup --copy-from` prepares the standby, and later changes follow without SSH. Nothing that differs there is lost.
 # lab-packages: openssh-server openssh-client
 # lab-slow: yes
-# lab-healthy: yes
 import json
 
 from data_site import run

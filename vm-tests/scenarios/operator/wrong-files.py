@@ -76,11 +76,10 @@ with subtest("a witness votes in the clusters whose files are good"):
 
 with subtest("an operator's umask is none of the cluster's business: a file that a command writes can be read by the daemons"):
     witness.crash()
-    beta.wait_for_unit("cluster-standby.target")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 1 of 3 voters answer'")
+    beta.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF  beta reaches 1 of 3 voters.*suspended'")
     beta.wait_until_succeeds("! (hotspare status -v || true) | grep '(quorum)'")
     beta.succeed(f"umask 077; hotspare force --lost alpha --lost witness --reason {shlex.quote(REASON)}")
     t.assertEqual(beta.succeed(f"stat -c '%a %U' {FILE}").strip(), "644 root")
-    beta.wait_for_unit("cluster-primary.target")
+    client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta")
     records = [json.loads(line) for line in beta.succeed("hotspare events --json").splitlines()]
     t.assertIn(REASON, [record.get("HOTSPARE_REASON") for record in records])

@@ -1,6 +1,7 @@
 # What the listed units bring along is part of the role: it starts when the volume is there, ends with the lease wherever it runs, and a member of a
 # target that fails moves the group. A start that never ends can be given up. What no gate could end is refused.
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "shop.target"; unit "app.service"; hold-down "1s"
+# lab-unhealthy: worker.service cannot start on beta
 from volumes import create_copies, wait_equal
 
 FILE = "/etc/hotspare/cluster.kdl"

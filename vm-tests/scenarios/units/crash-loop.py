@@ -1,5 +1,6 @@
 # A crash loop fails over whatever the unit's restart settings are. A single crash and clean exits move nothing.
 # lab-config: outage-budget "8s"
+# lab-unhealthy: several services crash on alpha
 from fixtures.unit_groups import add_group, observe
 
 SERVICE = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=always\n"

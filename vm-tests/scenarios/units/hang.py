@@ -1,5 +1,6 @@
 # A hung server fails over without a probe, and only once. Slow servers stay, and a stuck check no longer passes.
-# lab-config: outage-budget "8s"; boot-grace "60s"; on-hang "failover"
+# lab-config: outage-budget "8s"; boot-grace "60s"
+# lab-unhealthy: a server still hangs, and a check is blocked
 import shutil
 
 from fixtures.unit_groups import add_group, observe
@@ -31,7 +32,6 @@ fcntl.fcntl(os.open("/srv/check", os.O_RDONLY), fcntl.F_SETLEASE, fcntl.F_WRLCK)
 signal.pause()
 """
 NODES = (alpha, beta, witness)
-FAILOVER = 'on-hang "failover";'
 NEVER = float("inf")
 
 
@@ -51,19 +51,18 @@ for node in NODES:
     (node.root / "srv/server.py").write_text(SERVER)
     (node.root / "srv/block.py").write_text(BLOCK_CHECK)
     shutil.copy(node.root / "usr/bin/true", node.root / "srv/check")
-add_group(NODES, "deadlock", service("stuck", 8001), FAILOVER)
-add_group(NODES, "activated", activated("stuck", 8002), FAILOVER)
+add_group(NODES, "deadlock", service("stuck", 8001))
+add_group(NODES, "activated", activated("stuck", 8002))
 # Within its start timeout, a UDP server that does not read may still be loading.
-add_group(NODES, "datagram", service("udp", 8003, "TimeoutStartSec=2s"), FAILOVER)
-add_group(NODES, "existing", service("stuck", 8004))
-add_group(NODES, "saturated", service("slow", 8005), FAILOVER)
-add_group(NODES, "late", activated("late", 8006), FAILOVER)
-add_group(NODES, "script", {"service": "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=setsid -f python3 /srv/server.py plain 8007"}, FAILOVER)
+add_group(NODES, "datagram", service("udp", 8003, "TimeoutStartSec=2s"))
+add_group(NODES, "tolerated", service("stuck", 8004), 'on-hang "warn";')
+add_group(NODES, "saturated", service("slow", 8005))
+add_group(NODES, "late", activated("late", 8006))
+add_group(NODES, "script", {"service": "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=setsid -f python3 /srv/server.py plain 8007"})
 add_group(NODES, "checked", {"service": "[Service]\nExecStart=sleep infinity"}, 'check "exec" "/srv/check" timeout="2s";')
 start_all()
 alpha.wait_until_succeeds("hotspare status", timeout=90)
 t.assertEqual(client.wait_until_succeeds("nc -d alpha 8005"), "alpha")
-t.assertIn("a hung server of existing causes only a warning", alpha.execute("hotspare doctor")[1])
 
 beta.succeed("systemctl kill -s STOP 'cluster-check*checked*'")
 alpha.succeed("touch /run/hang; systemctl kill -s STOP nginx; pkill -f 'plain 800[7]'")
@@ -77,9 +76,9 @@ with subtest("a hang is reported within 15 s, and fails over even if the server 
         beta.wait_for_unit("nginx.service" if name == "default" else f"{name}.{'socket' if name == 'activated' else 'service'}", timeout=5)
     t.assertEqual(client.succeed("curl -sf -m 2 http://vip/who").strip(), "beta")
 
-with subtest("without the setting, it is a warning"):
-    t.assertEqual((seen["existing"].moved, set(seen["existing"].verdicts.values())), (NEVER, {"OK"}))
-    t.assertIn("existing.service hangs", alpha.execute("hotspare status -v")[1])
+with subtest('with `on-hang "warn"`, it is a warning'):
+    t.assertEqual((seen["tolerated"].moved, set(seen["tolerated"].verdicts.values())), (NEVER, {"OK"}))
+    t.assertIn("tolerated.service hangs", alpha.execute("hotspare status -v")[1])
 
 with subtest("a saturated server and a slow start stay"):
     t.assertEqual((seen["saturated"].moved, set(seen["saturated"].verdicts.values())), (NEVER, {"OK"}))

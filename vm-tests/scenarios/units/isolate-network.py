@@ -1,7 +1,6 @@
 # Isolating a role leaves our daemons running, and the addresses of each kind of network configuration in place.
 # lab-config: outage-budget "8s"; boot-grace "60s"
 # lab-packages: ifupdown network-manager
-# lab-healthy: yes
 # lab-slow: yes
 ONESHOT = "[Service]\nType=oneshot\nRemainAfterExit=yes\n"
 SCRIPTED = "10.1.0.1/24 dev scripted"

@@ -2,6 +2,7 @@
 # file, each binary replaced and its unit restarted as a package would: no role moves. A changed file is shown as pending
 # until `hotspare apply`.
 # lab-config: outage-budget "5s"
+# lab-unhealthy: alpha is in neither role
 start_all()
 alpha.wait_for_unit("cluster-primary.target")
 beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
@@ -78,11 +79,13 @@ with subtest("a lease client that is told to read a broken file stays as it is, 
     alpha.succeed("cp /run/whole.kdl /etc/hotspare/cluster.kdl")
     nothing_moved()
 
-with subtest("a changed file is pending until it is applied, and what concerns the held group until it moves"):
+with subtest("a changed file is pending until it is applied"):
     for node in (alpha, beta, witness):
         node.succeed("sed -i 's/hold-down \"3s\"/hold-down \"4s\"/; s|address \"2001:db8:1::100/64\" interface=\"eth1\"||' /etc/hotspare/cluster.kdl")
         node.succeed("hotspare check; systemctl daemon-reload")
         nothing_moved(same_config=node is not beta)
+        if node is alpha:
+            alpha.succeed("ip -o addr show to 2001:db8:1::100 | grep .")
         if node is not witness:
             node.succeed("(hotspare status -v || true) | grep 'pending: /etc/hotspare/cluster.kdl has changed'")
         leased = node.get_unit_property("hotspare-leased.service", "MainPID")
@@ -95,8 +98,8 @@ with subtest("a changed file is pending until it is applied, and what concerns t
             alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'cluster.kdl differs on .*beta'")
     alpha.wait_until_fails("(hotspare status -v || true) | grep 'cluster.kdl differs on'")
     beta.wait_until_fails("(hotspare status -v || true) | grep 'pending'")
-    alpha.succeed("(hotspare status -v || true) | grep 'pending: default: the change takes effect at the next switchover'")
-    alpha.succeed("ip -o addr show to 2001:db8:1::100 | grep .")
+    alpha.wait_until_fails("ip -o addr show to 2001:db8:1::100 | grep .")
+    nothing_moved()
 
 with subtest("what the client saw: one node, and no gap worth the name"):
     client.succeed("systemctl stop watcher")
@@ -132,7 +135,7 @@ with subtest("what was only edited, and is wrong, does not come into force becau
     alpha.succeed("cp /root/good.kdl /etc/hotspare/cluster.kdl")
 
 with subtest("a role does not come back with the units of the older configuration: the node waits for process 1, and says so"):
-    alpha.succeed("systemctl stop cluster-standby.target")
+    alpha.succeed("hotspare pause; systemctl stop cluster-standby.target")  # during a pause, the running group does not follow the change
     for node in (witness, alpha, beta):
         node.succeed("sed -i 's|address \"192.0.2.100/24\" interface=\"eth1\"|&; address \"2001:db8:1::100/64\" interface=\"eth1\"|' /etc/hotspare/cluster.kdl; hotspare apply")
     # It begins when somebody writes there.
@@ -141,6 +144,6 @@ with subtest("a role does not come back with the units of the older configuratio
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'systemd has not yet generated the units for the active configuration'")
     assert "beta is not eligible: systemd has not yet generated" in beta.fail("hotspare switchover 2>&1")
     beta.fail("systemctl start cluster-primary.target")
-    beta.succeed("systemctl start cluster-standby.target; echo > /run/wait")
+    beta.succeed("systemctl start cluster-standby.target; hotspare resume; echo > /run/wait")
     beta.wait_for_unit("cluster-up.service")
     beta.succeed("ip -o addr show to 2001:db8:1::100 | grep .")

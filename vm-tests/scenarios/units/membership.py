@@ -1,5 +1,6 @@
 # Nothing of a group runs on a standby: not a target member that is hard to find, a dependent unit, or a scope that another daemon starts in the slice.
 # lab-config: unit "shop@eu.target"; unit "setup.service"; outage-budget "10s"; hold-down "1s"
+# lab-unhealthy: hotspare is removed from beta
 SLEEP = "[Service]\nExecStart=sleep 1001\n"
 ENABLED = "[Install]\nWantedBy=multi-user.target\n"
 FILES = {
@@ -49,13 +50,11 @@ with subtest("status is not OK while a member cannot be gated"):
     beta.succeed(f"rm -r {override}; systemctl daemon-reload")
     alpha.wait_until_succeeds("hotspare status")
 
-with subtest("a node is ineligible once a unit would escape the gate, unless it did before the upgrade"):
+with subtest("a node is ineligible once a unit would escape the gate"):
     beta.succeed(f"mkdir {override}; printf '[Service]\\nExecStart=\\nExecStart=systemd-run --wait sleep 1001' > {override}/escape.conf")
     beta.succeed("systemctl daemon-reload")
     alpha.wait_until_succeeds("(! hotspare status) | grep 'outside the gate'")
     t.assertIn("outside the gate", alpha.fail("hotspare switchover 2>&1"))
-    beta.succeed("rm /var/lib/hotspare-gate/default.tolerated; systemctl restart hotspare-reconcile")
-    beta.fail("test -e /run/hotspare-gate/default.escapes")
     beta.succeed(f"rm -r {override}; systemctl daemon-reload")
     alpha.wait_until_succeeds("hotspare status")
 

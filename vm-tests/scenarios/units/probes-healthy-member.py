@@ -1,5 +1,5 @@
 # A probe fails because one member has failed or hangs, and no node can take over. The healthy member keeps running.
-# lab-config: unit "db.service"; on-hang "failover"; probe "http" "http://127.0.0.1/who"
+# lab-config: unit "db.service"; probe "http" "http://127.0.0.1/who"
 # lab-slow: yes
 import time
 

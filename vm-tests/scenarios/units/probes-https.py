@@ -1,5 +1,6 @@
 # An HTTPS probe accepts a self-signed certificate, and an error status causes a failover.
 # lab-config: outage-budget "6s"; probe "http" "https://127.0.0.1/health" interval="300ms" timeout="2s" fall=2
+# lab-unhealthy: alpha is backing off after its probe failed
 import subprocess
 
 SITE = """server {

@@ -1,6 +1,7 @@
 # A service that hangs is found by a probe: the node gives the role up with the reason and abstains, the other leads. One bad
 # answer moves nothing. A role is up when its probes are good.
 # lab-config: probe "http" "http://127.0.0.1/who" interval="200ms" timeout="500ms" rise=2 fall=3; probe "exec" "/bin/sh" "-c" "test ! -e /run/sick && ! (test -e /run/once && mkdir /tmp/was-bad)" interval="200ms" fall=2
+# lab-unhealthy: alpha is in neither role
 NGINX = "/run/systemd/system/nginx.service.d"
 for node in (alpha, beta):
     node.start()

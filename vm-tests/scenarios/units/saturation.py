@@ -1,5 +1,5 @@
 # Saturating load on nginx, Apache and PostgreSQL, with reloads, is no hang. It lasts for MINUTES=10.
-# lab-config: outage-budget "15s"; boot-grace "60s"; on-hang "failover"; unit "apache2.service"; unit "postgresql@17-main.service"
+# lab-config: outage-budget "15s"; boot-grace "60s"; unit "apache2.service"; unit "postgresql@17-main.service"
 # lab-packages: apache2 apache2-utils postgresql-17
 # lab-slow: yes
 import os

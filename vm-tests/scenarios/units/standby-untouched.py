@@ -2,6 +2,7 @@
 # by a timer: no role moves and the boot finishes. Starting multi-user.target and daemon-reload on the primary: the same.
 # The service ran on both nodes before there was a cluster, as its package started it; what runs on the standby later, past
 # the gate, is stopped.
+# lab-unhealthy: beta's configuration file is invalid
 DAEMONS = "hotspare-arbiter.service hotspare-heartbeat.service hotspare-leased.service"
 IN_SLICE = "grep cluster-default.slice /proc/$(systemctl show -P MainPID nginx.service)/cgroup"
 for node in (alpha, beta):

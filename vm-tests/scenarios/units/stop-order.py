@@ -1,6 +1,5 @@
 # Stopping our daemons one by one, in any order, hands the group over cleanly. Restarting them moves nothing.
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "slow.service"; outage-budget "4s"; hold-down "1s"; moves-per-hour 0
-# lab-healthy: yes
 # lab-slow: yes
 from itertools import permutations
 

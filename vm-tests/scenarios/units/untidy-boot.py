@@ -1,5 +1,6 @@
 # A booting node waits only for the jobs that its group needs, names them, and gates the units that trigger a member.
 # lab-config: outage-budget "5s"; hold-down "1s"; unit "first.service"; unit "late.socket"
+# lab-unhealthy: alpha has left multi-user.target
 from manual_pair import wait_for_status
 
 TRIGGERS = ("nginx.socket", "nginx.path", "nginx.timer")

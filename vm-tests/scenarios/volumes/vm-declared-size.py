@@ -14,7 +14,7 @@ GROUP = """group "default" {
 
 
 def render(mib):
-    return f'defaults "0.7"\n{NODES}{GROUP.replace("@", str(mib))}'
+    return f'{NODES}{GROUP.replace("@", str(mib))}'
 
 
 def deploy(mib, *nodes):

@@ -1,7 +1,7 @@
 # PostgreSQL on a block device continues after a blackout during which it waited for a flush. If its engine hangs and a
 # successor exists, it is killed without a reset and without a lost commit.
 # lab-machines: alpha beta
-# lab-config: on-quorum-loss "suspend"; volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "db.service"; outage-budget "2s"
+# lab-config: volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "db.service"; outage-budget "2s"
 import time
 
 from database import SLOW, Database, leads

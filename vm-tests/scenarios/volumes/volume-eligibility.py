@@ -1,5 +1,6 @@
 # A switchover is refused, without restarting the service, if the standby has a different uid or its replica was just dropped.
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; unit "app.service"
+# lab-unhealthy: the replication link is blocked
 from volumes import make_copies, wait_equal
 
 for node, uid in ((alpha, 4001), (beta, 4002)):

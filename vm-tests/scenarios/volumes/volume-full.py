@@ -1,6 +1,7 @@
 # A disk that is full to its last byte: its metadata is in a file of its own. Nothing on it is touched; it leads, follows, loses its power and grows like
 # any other; and the file is not believed with another disk.
 # lab-config: volume "data" { backing "/var/lib/data.img" node="beta"; backing "/var/lib/data.img" node="alpha" metadata="/var/lib/hotspare-replicate/data.metadata"; frontend "socket"; }; unit "writer.service"; hold-down "2s"
+# lab-unhealthy: alpha's replica is stopped, and its metadata is wrong
 import json
 
 from volumes import WRITER, acknowledged, nothing_is_lost, use_volume, wait_equal, wait_writes

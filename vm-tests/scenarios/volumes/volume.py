@@ -1,6 +1,7 @@
 # A volume: what was acknowledged is on whoever leads next, whether the role is handed over, the primary loses its power or is cut
 # off; a copy that was away gets what it missed, counts again by itself, and does not lead before.
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; outage-budget "4s"
+# lab-unhealthy: alpha is backing off after its volume failed
 import json
 import re
 
@@ -122,14 +123,15 @@ with subtest("all copies are compared under load: what was changed past hotspare
     alpha.succeed("hotspare-replicate verify data")
     wait_writes(alpha)
 
-with subtest("the primary is cut off: its user gets an error, nothing is acknowledged there, and nothing is lost"):
+with subtest("the primary is cut off: its user is frozen and later killed, nothing is acknowledged there, and nothing is lost"):
     wait_writes(alpha)
     alpha.block()
     beta.wait_for_unit("cluster-up.service", timeout=60)
-    alpha.fail("systemctl is-active writer.service")
-    nothing_is_lost(beta, acknowledged(alpha))
+    alpha.succeed("grep -x 'frozen 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
     alpha.unblock()
     wait_equal(beta, alpha)
+    alpha.fail("systemctl is-active writer.service")
+    nothing_is_lost(beta, acknowledged(alpha))
     t.assertEqual(status(alpha)["role"], "replica")
 
 with subtest("a copy that was made anew where another one counted is not taken for it"):

@@ -1,4 +1,4 @@
-# The arbiter is lost: a warning and nothing else. A data node is lost as well: the survivor lets go, and says why; when the
+# The arbiter is lost: a warning and nothing else. A data node is lost as well: the survivor suspends its group, and says why; when the
 # arbiter is back it goes on.
 # lab-config: outage-budget "5s"
 start_all()
@@ -25,15 +25,13 @@ with subtest("its voter is restarted, and so is that of the primary: nothing mov
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, '")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
 
-with subtest("the standby is lost as well: the survivor lets go, and says why"):
+with subtest("the standby is lost as well: the survivor suspends its group, and says why"):
     beta.crash()
-    alpha.wait_for_unit("cluster-standby.target")
-    alpha.fail("systemctl is-active nginx.service cluster-lease.service")
+    alpha.wait_until_succeeds("grep -x 'frozen 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
     alpha.fail("ip -o addr show to 192.0.2.100 | grep .")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'default  standby: no quorum: 1 of 3 voters answer'")
-    assert "no majority of the voters renewed it in time" in alpha.succeed("hotspare events")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF  alpha reaches 1 of 3 voters.*suspended'")
 
-with subtest("the arbiter is back: it goes on"):
+with subtest("the arbiter is back: it goes on with the same processes"):
     witness.start()
-    alpha.wait_for_unit("cluster-primary.target")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
+    t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)

@@ -1,4 +1,5 @@
 # A node that is a candidate by its own file alone gets no lease, says so, and keeps nobody else from it.
+# lab-unhealthy: alpha's configuration differs from the others
 for node, candidates in ((alpha, '"alpha" "beta"'), (beta, '"beta"'), (witness, '"beta"')):
     with (node.root / "etc/hotspare/cluster.kdl").open("a") as file:
         file.write(f'group "nightly" {{ candidates {candidates}; }}\n')

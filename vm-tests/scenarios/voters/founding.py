@@ -1,5 +1,6 @@
 # The first start of a cluster needs all its voters once: nobody leads before, and `doctor` says who is waited for. From then on a
 # majority is enough.
+# lab-unhealthy: beta's configuration names other voters
 alpha.start()
 beta.start()
 client.start()

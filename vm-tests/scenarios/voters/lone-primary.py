@@ -1,5 +1,6 @@
 # The lone primary of a manual pair restarts a failed service, warns of a reboot, and resumes after it with one command.
 # lab-config: outage-budget "5s"; boot-grace "60s"
+# lab-unhealthy: alpha is backing off after its service crashed
 from manual_pair import configure, epoch, wait_for_status
 
 SERVES = "curl -sf --max-time 1 http://vip/who | grep -x alpha"
