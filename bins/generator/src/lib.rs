@@ -88,12 +88,13 @@ fn generate(args: &Args) -> Result<Exit> {
     });
     let covered = membership::covered(&unit_files, &groups, &foreign);
     for (Assignment { group, config, .. }, covered) in held.iter().chain(others).zip(&covered) {
-        files.extend(suspension::render(
-            group,
-            config.suspends(group),
-            &members[&group.name],
-            &unit_files,
-        ));
+        if config.suspends(group) {
+            files.extend(suspension::render(
+                group,
+                &members[&group.name],
+                &unit_files,
+            ));
+        }
         files.extend(render_support(
             group,
             covered,
@@ -128,9 +129,7 @@ fn generate(args: &Args) -> Result<Exit> {
             .text_of(config)
             .expect("the loader has read every configuration");
         write_source(&args.normal, &group.name, text, config.digest)?;
-        if group.converges || wanted.is_some_and(|it| it.converges) {
-            parts::write(&args.normal, group, &members[&group.name])?;
-        }
+        parts::write(&args.normal, group, &members[&group.name])?;
     }
     Ok(Exit::Done)
 }

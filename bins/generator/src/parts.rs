@@ -30,12 +30,11 @@ pub fn hold_back(
             *group = group.without(&saved.held_back);
         }
 
-        let wanted = wanted.and_then(|config| config.group(&name));
-        let Some(wanted) = wanted.filter(|it| it.converges) else {
+        let Some(wanted) = wanted.and_then(|config| config.group(&name)) else {
             files.extend(held_back::render(group, group));
             continue;
         };
-        if saved.is_none() && group.converges {
+        if saved.is_none() {
             *group = group.without(&held_back::at_start(
                 group,
                 &members[&name],

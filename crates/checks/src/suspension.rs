@@ -1,4 +1,4 @@
-//! Recommends `on-quorum-loss "suspend"`, or explains why a group cannot have it.
+//! Reports whether a group can be suspended when the quorum is lost.
 
 use crate::Report;
 use hotspare_config::{Config, Group};
@@ -10,7 +10,10 @@ use hotspare_units::{membership, suspension};
 pub fn check(config: &Config, groups: &[&Group], report: &mut Report) {
     let unit_files = UnitFiles::system();
     let members = membership::gated(groups);
-    for group in groups.iter().filter(|it| !it.is_lock()) {
+    for group in groups
+        .iter()
+        .filter(|it| it.wants_suspension && !it.is_lock())
+    {
         let name = &group.name;
         let units = group.units.iter().chain(members[name].keys());
         let has_external = !files::read_or_empty(external_cgroups(name)).is_empty();
@@ -22,24 +25,7 @@ pub fn check(config: &Config, groups: &[&Group], report: &mut Report) {
             .or_else(hotspare_daemon::freezer::obstacle)
             .map(|why| format!("{name} cannot be suspended, because {why}"));
 
-        match (group.wants_suspension, obstacle) {
-            (Some(false), _) => {}
-            (Some(true), Some(text)) => report.warn(
-                "unit",
-                format!("{text}: remove `on-quorum-loss` from the group"),
-            ),
-            (None, Some(text)) => report.passed("unit", text),
-            (None, None) if !config.converges => {
-                let advice = "add `on-quorum-loss \"suspend\"` to the group";
-                report.warn(
-                    "unit",
-                    format!("a short network outage restarts {name}: {advice}"),
-                );
-            }
-            (_, None) => report.passed(
-                "unit",
-                format!("{name} has settings and units that allow a suspension"),
-            ),
-        }
+        let allowed = || format!("{name} has settings and units that allow a suspension");
+        report.passed("unit", obstacle.unwrap_or_else(allowed));
     }
 }

@@ -59,16 +59,6 @@ pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
         }
     }
 
-    if group.fails_over_on_hang.is_none() && !group.units.is_empty() {
-        let name = &group.name;
-        let advice = "add `on-hang \"failover\"` to the group, or `on-hang \"warn\"` if it \
-            serves one client at a time";
-        report.warn(
-            "unit",
-            format!("a hung server of {name} causes only a warning: {advice}"),
-        );
-    }
-
     for address in &group.addresses {
         check_listeners(group, address.net.ip(), report);
     }

@@ -9,7 +9,7 @@ use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::volume;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS, Role};
-use hotspare_node::active::{deferred_changes, last_applied};
+use hotspare_node::active::{last_applied, removed_groups};
 use hotspare_node::{control, revisions};
 use hotspare_os::paths::{self, REPLICAS_DIR};
 use hotspare_os::prelude::*;
@@ -290,7 +290,7 @@ fn activate(
     hotspare_checks::notes(config)
         .iter()
         .for_each(|note| say_error!("hotspare: {note}"));
-    for line in deferred_changes(config) {
+    for line in removed_groups(config) {
         say!("pending: {line}");
     }
     Ok(Exit::Done)

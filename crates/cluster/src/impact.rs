@@ -7,7 +7,7 @@ use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_node::active::{last_applied, running_config, voter_status_of};
 use hotspare_node::{active, control, edit};
-use hotspare_os::{prelude::*, unit_block};
+use hotspare_os::prelude::*;
 use std::path::Path;
 
 /// Returns whether `file` belongs to a NixOS generation, which is checked before the switch to it.
@@ -44,26 +44,13 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
         hotspare_checks::ensure_gateable(after, last_applied().as_ref())?;
     }
 
-    if after.converges && !before.converges && hotspare_os::is_root() {
-        establish_released_parts(before, &facts.me)?;
-    }
-
     let names = before.groups.iter().map(|group| group.name.as_str());
     let primary_for: Vec<&str> = names.filter(|name| facts.is_primary(name)).collect();
     let mut moves = placement_changes(before, after, &facts.me, &primary_for);
     if moves.is_empty() && hotspare_ui::detail::is_shown() {
         moves.push("the configuration moves no group to another node".into());
     }
-    Ok([deferred_changes(before, after, &primary_for), moves].concat())
-}
-
-/// Records what has run here so far, so that the first configuration with `defaults` holds back only its additions.
-fn establish_released_parts(before: &Config, me: &str) -> Result {
-    before.groups_of(me).try_for_each(|group| {
-        let mut parts = group.parts();
-        parts.extend(unit_block::units(unit_block::DIRECTORY));
-        hotspare_ipc::deployment::establish(&group.name, &parts)
-    })
+    Ok([running_changes(before, after, &primary_for), moves].concat())
 }
 
 /// Prints what applying `file` would do.
@@ -202,26 +189,23 @@ fn placement_changes(
     lines
 }
 
-/// Lists the changes that would take effect only at the next switchover.
-fn deferred_changes(before: &Config, after: &Config, primary_for: &[&str]) -> Vec<String> {
-    let changed = primary_for.iter().copied().filter(|name| {
-        before
-            .group(name)
-            .zip(after.group(name))
-            .is_none_or(|(old, new)| hotspare_node::active::needs_restart(old, new))
-    });
+/// Describes when the changes to the running groups take effect.
+fn running_changes(before: &Config, after: &Config, primary_for: &[&str]) -> Vec<String> {
     let moved = before.moved_resources(after);
-    changed
-        .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))
-        .map(|name| {
-            if after.converges {
-                return format!("{name}: the change takes effect without a switchover");
+    let describe = |name: &&str| {
+        let when = match before.group(name).zip(after.group(name)) {
+            Some((old, new)) if !active::needs_restart(old, new) => return None,
+            Some((old, new)) if active::needs_new_term(old, new).is_some() => {
+                format!("at the next switchover (hotspare switchover {name})")
             }
-            format!(
-                "{name}: the change takes effect at the next switchover (hotspare \
-                 switchover {name})"
-            )
-        })
+            _ => "without a switchover".into(),
+        };
+        Some(format!("{name}: the change takes effect {when}"))
+    };
+    primary_for
+        .iter()
+        .filter(|name| moved.iter().all(|it| it.from != **name && it.to != **name))
+        .filter_map(describe)
         .collect()
 }
 
@@ -254,16 +238,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_primary_defers_a_change_of_units() {
+    fn only_a_change_of_devices_waits_for_a_switchover() {
         let other_unit = TEXT.replace("nginx.service", "httpd.service");
-        let follows = deferred_changes(&read(TEXT), &read(&other_unit), &["default"]);
+        let follows = running_changes(&read(TEXT), &read(&other_unit), &["default"]);
         assert!(follows[0].contains("without a switchover"), "{follows:?}");
 
-        let released = other_unit.replace("defaults \"0.7\"", "");
-        let waits = deferred_changes(&read(TEXT), &read(&released), &["default"]);
+        let disk = TEXT.replace(
+            "    unit ",
+            "    shared \"/dev/disk/by-id/wwn-1\"\n    unit ",
+        );
+        let waits = running_changes(&read(TEXT), &read(&disk), &["default"]);
         assert!(waits[0].contains("at the next switchover"), "{waits:?}");
         assert!(
-            deferred_changes(&read(TEXT), &read(&other_unit), &[]).is_empty(),
+            running_changes(&read(TEXT), &read(&other_unit), &[]).is_empty(),
             "a standby applies it at once"
         );
     }

@@ -217,8 +217,7 @@ pub fn blocked_at_boot(config: &Config, me: &str) -> Vec<String> {
 
 /// Names the blocked units, and stops them if a group of other nodes may have them.
 pub fn stop_former_units(config: &Config, me: &str) -> Result {
-    let is_back =
-        |unit: &String| config.converges && config.groups_of(me).any(|it| it.units.contains(unit));
+    let is_back = |unit: &String| config.groups_of(me).any(|it| it.units.contains(unit));
     for unit in blocked_units().filter(|unit| !is_back(unit)) {
         say!("{}", describe_block(&unit));
         if !former::foreign_groups(config, me).is_empty() && is_running(&unit) {

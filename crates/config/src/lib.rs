@@ -8,7 +8,7 @@
 
 mod addresses;
 mod characters;
-mod defaults;
+mod declared_storage;
 mod digest;
 mod disks;
 mod encoding;
@@ -44,7 +44,6 @@ mod syntax;
 mod volumes;
 mod voters;
 
-pub use defaults::DEFAULTS;
 pub use digest::digest;
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
@@ -107,8 +106,6 @@ pub struct Config {
     /// Set if an operator forced the cluster to continue without a quorum.
     pub forced: Option<QuorumOverride>,
     pub groups: Vec<Group>,
-    /// It has the `defaults` line, so running groups follow its changes.
-    pub converges: bool,
     pub heartbeat: HeartbeatTimes,
     /// A shared disk that serves as an additional heartbeat path.
     pub disk: Option<PathBuf>,
@@ -209,8 +206,8 @@ pub struct Group {
     pub failback: bool,
     /// Whether an unhealthy node is ineligible and gives up the primary role.
     pub health_moves: bool,
-    /// Whether a hung server counts as a failure. Otherwise it only causes a warning, as it does without `on-hang`.
-    pub fails_over_on_hang: Option<bool>,
+    /// Whether a hung server counts as a failure. Otherwise it only causes a warning.
+    pub fails_over_on_hang: bool,
     /// How long a server that has clients may go without progress.
     pub busy_timeout: Duration,
     pub boot_grace: Duration,
@@ -220,8 +217,8 @@ pub struct Group {
     pub addresses: Vec<Address>,
     /// Whether the addresses are added before the units start, instead of afterwards.
     pub addresses_first: bool,
-    /// Whether `on-quorum-loss` is "suspend", if it is given. See [`Config::suspends`].
-    pub wants_suspension: Option<bool>,
+    /// Whether `on-quorum-loss` is "suspend". See [`Config::suspends`].
+    pub wants_suspension: bool,
     /// Whether the footprint monitor runs, and its serious findings degrade the group.
     pub enforces_footprint: bool,
     /// The files and directories that the standbys copy from the primary.
@@ -258,8 +255,6 @@ pub struct Group {
     pub apart: Option<Vec<String>>,
     /// Groups with a higher priority are placed first when capacity is short.
     pub priority: i32,
-    /// As [`Config::converges`].
-    pub converges: bool,
     /// The node whose local data is copied to a new directory of a volume, if several have some or one is unreachable.
     pub import_from: Option<String>,
     /// What [`Group::without`] has removed.

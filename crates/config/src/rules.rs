@@ -103,7 +103,14 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     );
     crate::disks::shared(&raw.groups, &mut groups, problems);
     crate::disks::check_mount_points(&raw.groups, problems);
-    let converges = crate::defaults::apply(&raw, &mut groups, problems);
+    for (raw_group, group) in raw.groups.iter().zip(&mut groups) {
+        crate::declared_storage::apply(raw_group, group, problems);
+    }
+    // The line has no effect, but stored configurations have it.
+    if let Some(given) = raw.defaults.as_ref().filter(|it| it.value != "0.7") {
+        let message = format!("unknown defaults \"{}\"", given.value);
+        report(problems, given.span, message, "remove this line");
+    }
     crate::placement::apply_rules(&raw.groups, &mut groups, problems);
     crate::quorum_disks::check_use(
         &raw,
@@ -133,7 +140,6 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         voter_change,
         forced,
         groups,
-        converges,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,
         disk: crate::disks::heartbeat_disk(&raw, problems),
         digest: crate::digest(text.as_bytes()),
@@ -537,6 +543,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         }
     }
 
+    let has_units = !group.units.is_empty();
     Group {
         id: GroupId::from_name(&name),
         candidates: group
@@ -550,8 +557,12 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         }),
         failback,
         health_moves,
-        fails_over_on_hang: (group.on_hang.as_ref())
-            .map(|choice| parse_choice("on-hang", Some(choice), ["warn", "failover"], problems)),
+        fails_over_on_hang: group
+            .on_hang
+            .as_ref()
+            .map_or(has_units || group.replica.is_some(), |choice| {
+                parse_choice("on-hang", Some(choice), ["warn", "failover"], problems)
+            }),
         busy_timeout: crate::probes::busy_timeout(group, problems),
         boot_grace: group
             .boot_grace
@@ -563,21 +574,16 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
             .as_ref()
             .map_or(HOLD_DOWN, |down| down.value),
         addresses: crate::addresses::floating_addresses(group, problems),
-        wants_suspension: (group.on_quorum_loss.as_ref()).map(|choice| {
-            parse_choice(
-                "on-quorum-loss",
-                Some(choice),
-                ["kill", "suspend"],
-                problems,
-            )
-        }),
-        sync_paths: crate::sync_paths::read(group, problems),
-        enforces_footprint: parse_choice(
-            "footprint",
-            group.footprint.as_ref(),
-            ["warn", "enforce"],
+        wants_suspension: !parse_choice(
+            "on-quorum-loss",
+            group.on_quorum_loss.as_ref(),
+            ["suspend", "kill"],
             problems,
         ),
+        sync_paths: crate::sync_paths::read(group, problems),
+        enforces_footprint: group.footprint.as_ref().map_or(has_units, |choice| {
+            parse_choice("footprint", Some(choice), ["warn", "enforce"], problems)
+        }),
         addresses_first: parse_choice(
             "address-order",
             group.address_order.as_ref(),
@@ -607,7 +613,6 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         follows: None,
         apart: None,
         priority: 0,
-        converges: false,
         import_from: None,
         held_back: Default::default(),
         name,

@@ -34,22 +34,16 @@ impl Config {
     /// Returns whether `group` is suspended, provided that its units allow it.
     #[must_use]
     pub fn suspends(&self, group: &Group) -> bool {
-        group.wants_suspension.unwrap_or(self.converges)
-            && self.suspension_obstacle(group).is_none()
+        group.wants_suspension && self.suspension_obstacle(group).is_none()
     }
 }
 
 impl Group {
-    /// Returns the watchdog timeout of the gate and of `vip-claim`. systemd also counts the time for which they are
-    /// frozen, so it exceeds every pause that the lease term survives.
+    /// Returns the watchdog timeout of the gate, the probes and `vip-claim`. systemd also counts the time for which they
+    /// are frozen, so it exceeds every pause that a lease term survives. A running group can become suspendable.
     #[must_use]
-    pub fn watchdog(&self, suspends: bool) -> Duration {
-        let suspension = if suspends {
-            SUSPENSION_MAX
-        } else {
-            Duration::ZERO
-        };
-        WATCHDOG_MIN.max(self.outage_budget) + suspension
+    pub fn watchdog(&self) -> Duration {
+        WATCHDOG_MIN.max(self.outage_budget) + SUSPENSION_MAX
     }
 }
 
@@ -70,8 +64,7 @@ mod tests {
                 "{}/../../kdl-examples/{name}.kdl",
                 env!("CARGO_MANIFEST_DIR")
             );
-            let mut config = crate::load(path.as_ref()).unwrap();
-            config.groups[0].wants_suspension = Some(true);
+            let config = crate::load(path.as_ref()).unwrap();
             assert_eq!(config.suspends(&config.groups[0]), expected, "{name}");
         }
     }

@@ -11,11 +11,6 @@ fn read(name: &str) -> Config {
 
     config.digest = 0; // The source texts differ.
     config.settings = 0;
-    for group in &mut config.groups {
-        // An explicit `warn` only silences the advice of `doctor`.
-        group.fails_over_on_hang.get_or_insert(false);
-        group.wants_suspension.get_or_insert(false);
-    }
     config
 }
 

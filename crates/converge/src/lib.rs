@@ -1,4 +1,4 @@
-//! Applies configuration changes to running groups, in a cluster with `defaults`.
+//! Applies configuration changes to running groups.
 //!
 //! The generator holds back a group's additions while they are not safe. On each candidate, `monitor` exchanges reports
 //! with the others and asks `decision` what is due. The primary then advances its running group in a `step`.
@@ -54,7 +54,7 @@ impl Active {
     }
 }
 
-/// Runs hotspare-converge.service, until the configuration no longer has `defaults`.
+/// Runs hotspare-converge.service, until the node has no configuration.
 pub fn serve() -> Result<Exit> {
     let mut monitors = BTreeMap::<String, Monitor>::new();
     let mut source = None;
@@ -75,15 +75,12 @@ pub fn serve() -> Result<Exit> {
                 source = current;
                 active = Active::load(status);
             }
-            if active.as_ref().is_some_and(|it| !it.config.converges) {
-                return Ok(Exit::Done);
-            }
             monitors.retain(|name, _| status.groups.iter().any(|it| it.name == *name));
             for group in &status.groups {
                 let monitor = monitors.entry(group.name.clone()).or_default();
                 monitor.poll(active.as_ref(), group);
             }
-        } else if !node::config().is_some_and(|it| it.converges) {
+        } else if node::config().is_none() {
             return Ok(Exit::Done);
         }
         std::thread::sleep(INTERVAL);

@@ -272,7 +272,7 @@ impl Step {
     }
 
     fn save_parts(&self, in_effect: Parts, held_back: Parts) -> Result {
-        // A term that began without `defaults` has no record.
+        // The gate saves no record if the loaded units had none when the term began.
         let saved = Deployed::saved(&self.after.name).unwrap_or_else(|| self.loaded.clone());
         let deployed = Deployed {
             held_back,

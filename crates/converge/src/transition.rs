@@ -4,30 +4,6 @@ use hotspare_config::{Address, Group, Mount};
 use hotspare_units::CLAIMERS_MAX;
 use hotspare_units::names::UnitNames;
 
-/// Returns the change that only a new lease term can make, if there is one.
-pub fn needs_new_term(before: &Group, after: &Group) -> Option<&'static str> {
-    let has_other_devices = before.volumes.iter().any(|old| {
-        let new = after.volumes.iter().find(|it| it.name == old.name);
-        new.is_none_or(|new| {
-            (new.frontend, &new.stack.key_file, &new.stack.volume_group)
-                != (old.frontend, &old.stack.key_file, &old.stack.volume_group)
-        })
-    });
-    let unit = |group: &Group| {
-        group
-            .replica
-            .as_ref()
-            .map(|it| (it.unit.clone(), it.adapter.clone(), it.strict))
-    };
-    if unit(before) != unit(after) {
-        Some("replica")
-    } else if before.shared != after.shared {
-        Some("shared disks")
-    } else {
-        has_other_devices.then_some("volumes")
-    }
-}
-
 #[derive(Debug, Default, PartialEq)]
 pub struct Transition {
     /// Every service must restart, because they all see the change.
@@ -118,6 +94,7 @@ impl Transition {
 mod tests {
     use super::*;
     use hotspare_config::Config;
+    use hotspare_node::active::needs_new_term;
 
     fn group(lines: &str) -> Group {
         let head = include_str!("../../../kdl-examples/three-node.kdl");

@@ -30,7 +30,7 @@ impl Deployed {
         }
     }
 
-    /// Returns the file in the generator's output. Only a group that converges has one.
+    /// Returns the file in the generator's output.
     #[must_use]
     pub fn generated_path(generated: &Path, group: &str) -> PathBuf {
         generated.join(format!("hotspare-sources/{group}.parts"))
@@ -75,9 +75,6 @@ pub fn on_trial(group: &str) -> Parts {
 /// Returns a group of the active configuration without the additions that are not in effect yet, or on trial.
 #[must_use]
 pub fn in_effect(group: &Group) -> Group {
-    if !group.converges {
-        return group.clone();
-    }
     let Some(running) = running(&group.name) else {
         return group.without(
             &Deployed::generated(&group.name)

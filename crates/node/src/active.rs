@@ -1,6 +1,6 @@
 //! The configuration that the daemons are running with, and the changes that are still pending.
 
-use hotspare_config::{Config, PATH};
+use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::{active_config, permissions};
 use hotspare_ipc::NodeStatus;
@@ -166,7 +166,7 @@ pub fn pending(
         ));
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));
-    lines.extend(deferred_changes(&config));
+    lines.extend(removed_groups(&config));
     let unfinished = config
         .unfinished_voter_change()
         .map(|change| change.stage.as_str());
@@ -180,7 +180,7 @@ pub fn pending(
 }
 
 /// Checks whether a change affects a group's units. A new backing only restarts the replica daemon.
-pub fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config::Group) -> bool {
+pub fn needs_restart(running: &Group, wanted: &Group) -> bool {
     let [mut running, mut wanted] = [running.clone(), wanted.clone()];
     running
         .volumes
@@ -192,33 +192,38 @@ pub fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config:
     running != wanted
 }
 
-/// Describes the groups that keep their old units because this node is their primary. In a cluster that converges, the
-/// primary reports what it waits for instead, as long as the group is configured.
-pub fn deferred_changes(config: &Config) -> Vec<String> {
-    if config.converges {
-        let names = hotspare_os::files::names(GATES);
-        let running = names.filter_map(|name| Some(name.strip_suffix(".kdl")?.to_owned()));
-        let removed = running.filter(|name| config.group(name).is_none());
-        return removed
-            .map(|name| format!("{name}: this node keeps the lease of the removed group until the other candidates have the change"))
-            .collect();
-    }
-    let changed = config.groups.iter().filter(|group| {
-        let active = Path::new(GATES).join(format!("{}.kdl", group.name));
-        let active = hotspare_config::load(&active).ok();
-        active.is_some_and(|active| {
-            active
-                .group(&group.name)
-                .is_some_and(|held| needs_restart(held, group))
+/// Returns the change that only a new lease term can make, if there is one.
+pub fn needs_new_term(before: &Group, after: &Group) -> Option<&'static str> {
+    let has_other_devices = before.volumes.iter().any(|old| {
+        let new = after.volumes.iter().find(|it| it.name == old.name);
+        new.is_none_or(|new| {
+            (new.frontend, &new.stack.key_file, &new.stack.volume_group)
+                != (old.frontend, &old.stack.key_file, &old.stack.volume_group)
         })
     });
-    let line = |group: &hotspare_config::Group| {
-        format!(
-            "{}: the change takes effect at the next switchover (hotspare switchover {})",
-            group.name, group.name
-        )
+    let unit = |group: &Group| {
+        group
+            .replica
+            .as_ref()
+            .map(|it| (it.unit.clone(), it.adapter.clone(), it.strict))
     };
-    changed.map(line).collect()
+    if unit(before) != unit(after) {
+        Some("replica")
+    } else if before.shared != after.shared {
+        Some("shared disks")
+    } else {
+        has_other_devices.then_some("volumes")
+    }
+}
+
+/// Describes the groups that have left `config` and still run on this node.
+pub fn removed_groups(config: &Config) -> Vec<String> {
+    let names = hotspare_os::files::names(GATES);
+    let running = names.filter_map(|name| Some(name.strip_suffix(".kdl")?.to_owned()));
+    running
+        .filter(|name| config.group(name).is_none())
+        .map(|name| format!("{name}: this node keeps the lease of the removed group until the other candidates have the change"))
+        .collect()
 }
 
 /// Returns the number of links with heartbeats, and the nodes whose configuration digest differs from `own`. Returns

@@ -233,9 +233,6 @@ fn create(
 /// Checks whether the standbys can start the service, and names the optional steps that show more.
 fn offer_checks(group: &Group) {
     crate::file_copy::check_start(group, &group.candidates[1..]);
-    if !group.enforces_footprint && !group.units.is_empty() {
-        say!("To monitor the service's files, add `footprint \"enforce\"` to the group.");
-    }
     say!(
         "To try the service on each standby and switch back, run: hotspare rehearse {}",
         group.name

@@ -9,7 +9,6 @@ use crate::Refusals;
 use crate::host::Host;
 use hotspare_config::Config;
 use hotspare_daemon::shell_quote;
-use hotspare_ipc::gate_files::GENERATED;
 use hotspare_os::{atomic_file, files, paths, prelude::*};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,9 +71,6 @@ pub fn check(plan: &Plan, host: &dyn Host) -> Result<Refusals> {
     let mut refusals = active.map_or_else(Vec::new, |active| comparison.check_raw_volumes(&active));
     refusals.extend(comparison.check_trees(&comparison.paths()));
     refusals.extend(comparison.check_former_directories(&plan.enabled));
-    if !config.converges {
-        refusals.extend(comparison.check_new_directories(host));
-    }
     refusals.extend(check_arrivals(plan, host));
     Ok(refusals)
 }
@@ -143,9 +139,9 @@ struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     fn new(plan: &'a Plan, host: &dyn Host, config: &Config) -> Comparison<'a> {
-        let mut records = Records::read(host, config.converges);
+        let mut records = Records::read(host, true);
         records.rename_disks(&table::devices(config, &plan.host));
-        let current = Table::of(config, &plan.host, config.converges);
+        let current = Table::of(config, &plan.host, true);
         Comparison {
             plan,
             current,
@@ -278,29 +274,5 @@ impl<'a> Comparison<'a> {
         };
         let disks = table::devices(active, &self.plan.host).into_keys();
         disks.filter(is_raw).map(refuse).collect()
-    }
-
-    /// Refuses a new directory for a service that is already in a group. It has written only on the primaries, so this
-    /// node's empty directory proves nothing.
-    fn check_new_directories(&self, host: &dyn Host) -> Refusals {
-        let stored = &self.records.stored;
-        let is_member = |unit: &&String| {
-            host.path(&format!("{GENERATED}/{unit}.d/50-hotspare.conf"))
-                .exists()
-        };
-        let check = |path: &String| {
-            let overlaps =
-                |it: &Entry| stored.is_within(path, &it.path) || stored.is_within(&it.path, path);
-            if stored.entries().any(overlaps) {
-                return None;
-            }
-            let unit = self.plan.directories.get(path)?.iter().find(is_member)?;
-            Some(failure!(
-                No,
-                "cannot add {path} to a volume: {unit} is already in a group, so another node may have data there",
-                help = "Set the group's importFrom on all nodes to the node that has this data, or to the standby if none has."
-            ))
-        };
-        self.plan.without_import.iter().filter_map(check).collect()
     }
 }

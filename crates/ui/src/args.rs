@@ -204,10 +204,9 @@ pub enum Command {
     },
     /// Apply the configuration on this node.
     ///
-    /// Most changes to a group for which this node is primary take effect at its next switchover, and `hotspare status`
-    /// shows them as pending. A group restarts at once, possibly on another node, if a unit or address moves between
-    /// groups. New placement or failback rules can switch it over, and a change that disconnects this node or removes
-    /// it from the candidates can cause a failover. Use --dry-run first to see the effect.
+    /// Running groups follow the change without a switchover, and `hotspare status` shows what it still waits for. A
+    /// group restarts, possibly on another node, if a unit or address moves between groups. New placement or failback
+    /// rules can switch it over. Use --dry-run first to see the effect.
     Apply {
         /// Only show the effect. Exits with status 1 if a group would go down or lose quorum.
         #[arg(long)]

@@ -39,7 +39,7 @@ pub fn run(remove: bool) -> Result<Exit> {
     if remove {
         return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
     }
-    if config.converges && !groups.is_empty() {
+    if !groups.is_empty() {
         let _ = systemctl::run("start --no-block", "hotspare-converge.service");
     }
     let Some(me) = me.filter(|_| !node::is_exported()) else {

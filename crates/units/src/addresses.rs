@@ -152,7 +152,7 @@ fn address_unit(group: &UnitNames, first: usize) -> UnitFile {
         .restart("always", "20ms")
         .set("FileDescriptorStoreMax", others.len() + 2)
         .back_off(2)
-        .set("WatchdogSec", group.watchdog(false).as_secs())
+        .set("WatchdogSec", group.watchdog().as_secs())
         .stop_timeout(5)
         .set("LimitMEMLOCK", "infinity")
         .no_oom_kill()

@@ -177,7 +177,7 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
     .guarded_resources(group)
     .and("--act prove")
     .timeouts(180, 30)
-    .set("WatchdogSec", group.watchdog(false).as_secs())
+    .set("WatchdogSec", group.watchdog().as_secs())
     .with(&[
         "WatchdogSignal=SIGTERM",
         "TimeoutAbortSec=1",
@@ -195,6 +195,10 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
     // It lists the open files of halted processes, but has no reason to trace them.
     .set("SystemCallFilter", "~@debug @module @mount @raw-io @swap")
     .sandbox()
+    // A bind mount keeps systemd from thawing a suspended group. The gate cannot be restarted when a running group
+    // becomes suspendable, so it always has these rights.
+    .set("CapabilityBoundingSet", "CAP_SYS_ADMIN")
+    .set("SystemCallFilter", "mount umount2")
 }
 
 /// Repeats the gate's `ExecStopPost=` from a separate cgroup. After a `cgroup.kill` (`systemctl kill -s KILL`), some

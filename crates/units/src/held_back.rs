@@ -25,7 +25,7 @@ pub fn is_managed(group: &Group, volume: &Volume) -> bool {
             .iter()
             .any(|it| it.starts_with("nixos-modules-"))
     };
-    group.converges && (volume.is_declared || has_modules())
+    volume.is_declared || has_modules()
 }
 
 /// Returns what a node holds back when it starts `group`. Without new storage, that is nothing.

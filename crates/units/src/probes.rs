@@ -41,6 +41,7 @@ fn probe_unit(group: &UnitNames, probe: &Probe, services: &[String]) -> UnitFile
     .timeouts("infinity", 5)
     .restart("always", "100ms")
     .back_off(1)
+    .set("WatchdogSec", group.watchdog().as_secs())
     .no_core()
 }
 

@@ -1,6 +1,5 @@
 //! Prepares a group's units for `on-quorum-loss "suspend"`, if they can be frozen.
 
-use crate::addresses::CLAIMERS_MAX;
 use crate::builder::{Files, header};
 use crate::cleanup::has_cleanup;
 use crate::membership::{Members, UnitGraph};
@@ -26,20 +25,13 @@ pub fn obstacle<'a>(
     })
 }
 
-/// Renders the drop-ins of a group, whose settings may allow a suspension. A gate cannot be restarted, so that of a group
-/// that converges is prepared in any case.
-pub fn render(group: &Group, is_allowed: bool, members: &Members, unit_files: &UnitFiles) -> Files {
-    let suspends =
-        is_allowed && obstacle(unit_files, group.units.iter().chain(members.keys())).is_none();
-    if !suspends && !group.converges {
+/// Renders the drop-in that allows a suspension, unless one of the group's units rules it out.
+pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files {
+    if obstacle(unit_files, group.units.iter().chain(members.keys())).is_some() {
         return Files::new();
     }
 
     let group = &UnitNames(group);
-    let path = |unit: String| format!("{unit}.d/50-suspend.conf");
-    let watchdog = header("The watchdog outlasts a suspension")
-        .section("Service")
-        .set("WatchdogSec", group.watchdog(true).as_secs());
     // This unit starts last and stops first, whereas the gate would see a shutdown only after the frozen services.
     let marker = header("The group may be suspended while this directory exists")
         .section("Service")
@@ -47,19 +39,7 @@ pub fn render(group: &Group, is_allowed: bool, members: &Members, unit_files: &U
             "RuntimeDirectory",
             format!("hotspare-gate/{group}.suspendable"),
         );
-    let lock = header("A bind mount keeps systemd from thawing the suspended group")
-        .section("Service")
-        .set("CapabilityBoundingSet", "CAP_SYS_ADMIN")
-        .set("SystemCallFilter", "mount umount2");
-
-    (0..group.addresses.len().min(CLAIMERS_MAX))
-        .map(|n| group.address(n))
-        .chain((0..group.probes.len()).map(|n| group.probe_unit(n)))
-        .chain([group.gate()])
-        .map(|unit| (path(unit), watchdog.clone()))
-        .chain(suspends.then(|| (path(group.up()), marker)))
-        .chain([(format!("{}.d/50-freezer.conf", group.gate()), lock)])
-        .collect()
+    Files::from_iter([(format!("{}.d/50-suspend.conf", group.up()), marker)])
 }
 
 #[cfg(test)]

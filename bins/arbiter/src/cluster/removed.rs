@@ -10,8 +10,7 @@ use std::path::Path;
 /// Returns a lock for each unconfigured group whose lease was renewed just before this start. `memory` has a file that
 /// each renewal rewrites.
 pub fn still_running(config: &Config, me: &Node, state: &Path, memory: &Path) -> Vec<Group> {
-    let template = config.groups.iter().max_by_key(|it| it.timetable.lease);
-    let Some(template) = template.filter(|_| config.converges) else {
+    let Some(template) = config.groups.iter().max_by_key(|it| it.timetable.lease) else {
         return Vec::new();
     };
     let owner = registers::owner(&me.name, &config.cluster);

@@ -106,10 +106,7 @@ pub fn explain(config: &Config) -> String {
 
 /// Describes the layers that take over when a component that enforces the deadlines fails.
 fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
-    let gates = config
-        .groups
-        .iter()
-        .map(|it| it.watchdog(config.suspends(it)));
+    let gates = config.groups.iter().map(hotspare_config::Group::watchdog);
     let gate = gates.max().unwrap_or_default().as_secs();
     let daemon = hotspare_config::DAEMON_WATCHDOG.as_secs();
     let mut text = String::from("if a component that enforces these deadlines fails\n");

@@ -25,7 +25,6 @@ struct Case {
     to: &'static str,
     /// The path and content of a file with the node's state.
     state: Option<(&'static str, &'static str)>,
-    has_defaults: bool,
 }
 
 fn edit(lines: &'static str, from: &'static str, to: &'static str) -> Case {
@@ -34,7 +33,6 @@ fn edit(lines: &'static str, from: &'static str, to: &'static str) -> Case {
         from,
         to,
         state: None,
-        has_defaults: true,
     }
 }
 
@@ -48,12 +46,9 @@ struct Machine {
 impl Machine {
     fn new(case: Case) -> Machine {
         let (private, public) = format_key(&hotspare_wire::Key::generate());
-        let mut before = EXAMPLE.replace("k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=", &public)
+        let before = EXAMPLE.replace("k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=", &public)
             + case.lines
             + "\n";
-        if !case.has_defaults {
-            before = before.replace("defaults \"0.7\"", "");
-        }
         let after = before.replace(case.from, case.to);
         assert_ne!(before, after);
 
@@ -203,13 +198,6 @@ fn a_refused_change_is_refused_on_every_path() {
         (
             "cannot rename group g",
             running(edit(PLAIN, r#""g""#, r#""h""#)),
-        ),
-        (
-            "cannot remove group g",
-            Case {
-                has_defaults: false,
-                ..running(edit(PLAIN, PLAIN, ""))
-            },
         ),
         (
             "the last unit",

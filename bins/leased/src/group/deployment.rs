@@ -18,16 +18,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Returns `config` without the additions that wait, and with the removed groups that still run here.
 pub fn as_deployed(mut config: Config, running: &[RunningGroup]) -> Config {
-    if config.converges {
-        let removed = running.iter().filter(|it| config.group(&it.name).is_none());
-        let removed = Vec::from_iter(removed.filter_map(|it| deployment::running(&it.name)));
-        config.groups = config
-            .groups
-            .iter()
-            .map(deployment::in_effect)
-            .chain(removed)
-            .collect();
-    }
+    let removed = running.iter().filter(|it| config.group(&it.name).is_none());
+    let removed = Vec::from_iter(removed.filter_map(|it| deployment::running(&it.name)));
+    config.groups = config
+        .groups
+        .iter()
+        .map(deployment::in_effect)
+        .chain(removed)
+        .collect();
     config
 }
 
@@ -54,7 +52,7 @@ pub struct DeploymentRelay {
 impl DeploymentRelay {
     pub fn new(group: &Group) -> Self {
         Self {
-            is_idle: group.converges && is_idle(group),
+            is_idle: is_idle(group),
             heard: Instant::now(),
             reports: BTreeMap::new(),
             reasons: Vec::new(),

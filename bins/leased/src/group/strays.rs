@@ -39,7 +39,7 @@ pub struct StrayTracker {
     had_primary: bool,
     /// The thread that stores `had_primary`. The cleanup reads that file, so it must wait.
     writer: Option<JoinHandle<()>>,
-    /// Units that were added to the configuration during this epoch. They start at the next switchover.
+    /// Units that were added during this epoch and start only at the next switchover, such as that of a shared disk.
     deferred: Option<(Epoch, BTreeSet<String>)>,
 }
 

@@ -127,7 +127,7 @@ impl Supervisor {
             busy_timeout: group.busy_timeout,
             resumed,
             evidence: Evidence {
-                fails_over_on_hang: group.fails_over_on_hang == Some(true),
+                fails_over_on_hang: group.fails_over_on_hang,
                 probes: probes.collect(),
                 ..Evidence::default()
             },

@@ -30,7 +30,7 @@ impl Primary {
     fn new(fails_over_on_hang: bool) -> Primary {
         let text = include_str!("../../../../kdl-examples/workloads/nginx.kdl");
         let mut group = Config::parse("", text).unwrap().groups.remove(0);
-        group.fails_over_on_hang = Some(fails_over_on_hang);
+        group.fails_over_on_hang = fails_over_on_hang;
         let mut primary = Primary {
             supervisor: Supervisor::new(&group, None),
             others: Vec::new(),

@@ -4,7 +4,7 @@ use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, Wait};
 use crate::report::Progress;
 use crate::step::Plan;
-use crate::{Active, directories, gate, systemctl, transition, volumes};
+use crate::{Active, directories, gate, systemctl, volumes};
 use hotspare_config::parts::{Parts, can_wait};
 use hotspare_config::{Address, BindMount, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
@@ -105,8 +105,8 @@ impl Monitor {
 
     fn begin_step(&mut self, round: &Round, running: &Group, after: &Group) -> Result<Outcome> {
         let keeps_addresses = running.addresses == after.addresses || gate::can_reload(&after.name);
-        let deferred = transition::needs_new_term(running, after)
-            .or((!keeps_addresses).then_some("addresses"));
+        let deferred =
+            active::needs_new_term(running, after).or((!keeps_addresses).then_some("addresses"));
         if let Some(what) = deferred {
             let text = format!(
                 "its {what} change at the next switchover (hotspare switchover {})",

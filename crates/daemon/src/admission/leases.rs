@@ -42,8 +42,7 @@ fn disruption(change: &Change, group: &Group) -> Option<String> {
         {
             stop_first("rename")
         }
-        None if after.converges => None,
-        None => stop_first("remove"),
+        None => None,
         Some(new) if new.is_lock() && !group.is_lock() => {
             stop_first("remove the last unit or address of")
         }

@@ -1,7 +1,7 @@
 //! The options of `setup`, and their comparison with an existing configuration.
 
 use super::probes::ProbeLine;
-use super::{FactsByNode, VOLUME, has_same_nodes};
+use super::{FactsByNode, VOLUME};
 use hotspare_cluster::refuse;
 use hotspare_cluster::{preflight_error, volume_config};
 use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
@@ -23,11 +23,6 @@ pub struct SetupOptions {
     pub preparation: super::copy::Preparation,
     /// The ssh destination that was given for each node.
     pub destinations: BTreeMap<String, String>,
-}
-
-/// Returns whether a new cluster gets the `defaults` line, which earlier releases cannot parse.
-pub fn knows_defaults(all: &FactsByNode) -> bool {
-    all.values().all(|it| it.knows("defaults"))
 }
 
 impl SetupOptions {
@@ -132,54 +127,6 @@ impl SetupOptions {
             .flatten()
             .chain(probes)
             .map(|line| format!("    {line}\n"))
-    }
-
-    /// Returns the lines that a new group with units gets, as far as all nodes can parse them.
-    pub fn default_lines(&self, all: &FactsByNode) -> String {
-        // The monitor would also report on the groups of a running cluster that does without it.
-        let running = all
-            .values()
-            .filter(|facts| facts.runs)
-            .filter_map(|facts| facts.text.as_deref());
-        let running: Vec<Config> = running
-            .filter(|text| has_same_nodes(text, &self.args.nodes))
-            .flat_map(parse)
-            .collect();
-        if running.iter().any(|config| config.converges)
-            || running.is_empty() && knows_defaults(all)
-        {
-            return String::new();
-        }
-        let mut groups = running.iter().flat_map(|config| &config.groups);
-        let is_monitored = groups.all(|group| group.enforces_footprint || group.units.is_empty());
-
-        let hang = (!self.required_units().is_empty()).then_some(("on-hang", "failover"));
-        let footprint =
-            (is_monitored && !self.args.units.is_empty()).then_some(("footprint", "enforce"));
-        let suspend = self
-            .can_suspend(&running, all)
-            .then_some(("on-quorum-loss", "suspend"));
-        let known = hang
-            .into_iter()
-            .chain(suspend)
-            .chain(footprint)
-            .filter(|(keyword, _)| all.values().all(|it| it.knows(keyword)));
-        known
-            .map(|(keyword, value)| format!("    {keyword} {}\n", quoted(value)))
-            .collect()
-    }
-
-    /// Returns whether the new group can be suspended, in a cluster that may be `running` already.
-    fn can_suspend(&self, running: &[Config], all: &FactsByNode) -> bool {
-        let args = &self.args;
-        let is_plain =
-            !args.addresses.is_empty() && args.database.is_none() && args.attach.is_none();
-        let has_majority =
-            |config: &Config| !config.is_manual_pair() && config.fenceable().next().is_none();
-        is_plain
-            && super::pair::failover(&args.pair).is_none()
-            && running.iter().all(has_majority)
-            && all.values().all(|it| it.suspension_obstacle.is_none())
     }
 
     /// Refuses an `--outage-budget` that an existing configuration would silently override.

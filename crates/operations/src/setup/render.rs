@@ -16,9 +16,6 @@ pub fn render_config(
 ) -> String {
     let args = &options.args;
     let mut text = format!("cluster {}\n", quoted(options.cluster()));
-    if super::options::knows_defaults(all) {
-        text += &format!("defaults {}\n", quoted(hotspare_config::DEFAULTS));
-    }
     for node in &args.nodes {
         let links: String = plan
             .links
@@ -55,7 +52,6 @@ pub fn render_group(options: &SetupOptions, plan: &Layout, all: &FactsByNode) ->
     let mut text =
         format!("group {name} {{\n    candidates {candidates}    // in order of preference\n");
     text.extend(options.setting_lines());
-    text += &options.default_lines(all);
     text.extend(plan.database.iter().map(|database| database.line.as_str()));
     options
         .args
@@ -128,10 +124,6 @@ pub fn render_plan(
     text += &addresses::summary(options, &plan.candidates, all);
     if existing {
         text += &format!("{PATH} already exists and will be kept.\n");
-    } else if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("on-hang")) {
-        text += &format!(
-            "warning: {node} has an older release, so `on-hang` and `footprint` will not be set.\n"
-        );
     }
     text
 }
@@ -145,11 +137,7 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
              keys filled in:\n\n"
     );
 
-    text += &format!(
-        "cluster {}\ndefaults {}\n",
-        quoted(options.cluster()),
-        quoted(hotspare_config::DEFAULTS)
-    );
+    text += &format!("cluster {}\n", quoted(options.cluster()));
     for (n, node) in args.nodes.iter().enumerate() {
         text += &format!(
             "node {} key=\"KEY OF {node}\" {{ link \"ADDRESS {}\"; }}\n",

@@ -201,7 +201,7 @@ impl Table {
 }
 
 fn part(group: &Group, name: String) -> Option<Part> {
-    group.converges.then(|| Part {
+    Some(Part {
         group: group.name.clone(),
         name,
     })

@@ -12,7 +12,7 @@ pub fn assess(state: &GroupState) -> Vec<Diagnosis> {
         .candidates
         .iter()
         .flat_map(|it| it.reasons.iter().flatten());
-    if state.group.converges && reasons.any(|it| it.cause == Cause::ConfigDiffers) {
+    if reasons.any(|it| it.cause == Cause::ConfigDiffers) {
         return Vec::new();
     }
     outage(state).into_iter().chain(warnings(state)).collect()

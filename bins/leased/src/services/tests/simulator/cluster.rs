@@ -52,9 +52,8 @@ fn configure(site: &Site, candidates: usize) -> Config {
     let example = include_str!("../../../../../../kdl-examples/workloads/nginx.kdl");
     let (nodes, _) = example.split_once("group ").unwrap();
     let names = [r#""alpha""#, r#""beta""#, r#""witness""#][..candidates].join(" ");
-    let mut group = format!(
-        r#"candidates {names}; on-hang "failover"; outage-budget "30s"; busy-timeout "{BUSY_TIMEOUT}s";"#
-    );
+    let mut group =
+        format!(r#"candidates {names}; outage-budget "30s"; busy-timeout "{BUSY_TIMEOUT}s";"#);
     for unit in &site.units {
         group += &format!(r#"unit "{}";"#, unit.name);
     }
