@@ -148,12 +148,3 @@ lintian: $(if $(COMPILED),,deb) ## Check the Debian packages with lintian
 	@vm-tests/tools.sh lintian
 	$(if $(COMPILED),@OUT=target/deb-dev COMPRESS=gzip FROM=$(or $(CARGO_TARGET_DIR),target)/debug packaging/deb/build.sh >/dev/null)
 	@lintian --allow-root --fail-on error,warning target/deb$(if $(COMPILED),-dev)/*.deb
-
-# Released spellings.
-.PHONY: simvolume torturedisk torturedb benchvolume benchpatroni benchpgbench
-simvolume: sim-volume
-torturedisk: torture-disk
-torturedb: torture-db
-benchvolume: bench-volume
-benchpatroni: bench-patroni
-benchpgbench: bench-pgbench

@@ -5,7 +5,7 @@
 
 /**
  * The output of `hotspare status --json`. Earlier releases lack `display` and `out`.
- * @typedef {{ node: string, condition: string?, says: string?, display?: string?, out?: boolean, votes: string }} NodeRow
+ * @typedef {{ node: string, condition: string?, display: string?, out?: boolean, votes: string }} NodeRow
  * @typedef {{ from: string, to: string, at: string, out_ms: number }} Takeover
  * @typedef {{ group: string, grade: "protected"|"unprotected"|"down", word: string, what: string, why: string[], next: string?,
  *             nodes: NodeRow[], moved: Takeover? }} Assessment
@@ -139,7 +139,7 @@ function show(/** @type {Status} */ now, /** @type {boolean} */ arbiterOnly) {
     find("#machine").hidden = arbiterOnly;
     write(find("#pause"), now.paused ? "Resume…" : "Pause…");
     write(find("#out"), isOut(now) ? "End maintenance…" : "Start maintenance…");
-    const candidates = new Set(answers.flatMap(assessment => assessment.nodes).filter(machine => machine.says).map(machine => machine.node));
+    const candidates = new Set(answers.flatMap(assessment => assessment.nodes).filter(machine => machine.display).map(machine => machine.node));
     find("#votes").hidden = !arbiterOnly || candidates.has(now.node);
     write(find("#votes p"), `To switch over or pause failover, open Cockpit on ${[...candidates].join(" or ")}.`);
     find("#notes").hidden = !now.notes?.length;
@@ -184,7 +184,7 @@ function card(/** @type {Status} */ now, /** @type {Assessment} */ assessment, /
     fill(find("tbody", box), assessment.nodes.map(machine => {
         const name = machine.node + (machine.node === now.node ? " (this node)" : "");
         const replica = group?.replicas?.find(replica => replica.node === machine.node);
-        const role = (machine.display ?? machine.says ?? "witness") + (replica ? ` (${describeReplica(replica)})` : "");
+        const role = (machine.display ?? "witness") + (replica ? ` (${describeReplica(replica)})` : "");
         return row(name, role, machine.votes === "silent" ? "unreachable" : machine.votes);
     }));
     const runs = [...group?.units ?? [], ...group?.addresses ?? []];
@@ -203,7 +203,7 @@ const timelines = new WeakMap();
 async function loadTimeline(/** @type {Element} */ box, /** @type {Assessment} */ assessment, /** @type {number|undefined} */ epoch) {
     const { moved } = assessment;
     const leads = assessment.nodes.find(machine => machine.condition === "leads")?.node;
-    const silent = assessment.nodes.filter(machine => (machine.says && !machine.condition) || machine.votes === "silent").length;
+    const silent = assessment.nodes.filter(machine => (machine.display && !machine.condition) || machine.votes === "silent").length;
     const move = `${epoch} ${leads}`;
     const key = `${move} ${silent} ${Boolean(admin.allowed)}`;
     const before = timelines.get(box);
@@ -348,7 +348,7 @@ async function runAction(/** @type {string[]} */ command) {
 
 function switchOver(/** @type {string} */ group) {
     const assessment = latest?.answers?.find(assessment => assessment.group === group);
-    const others = (assessment?.nodes ?? []).filter(machine => machine.says && machine.condition !== "leads");
+    const others = (assessment?.nodes ?? []).filter(machine => machine.display && machine.condition !== "leads");
     others.sort((one, other) => Number(other.condition === "ready") - Number(one.condition === "ready"));
     const primary = assessment?.nodes.find(machine => machine.condition === "leads")?.node;
     const meaning = primary
@@ -356,7 +356,7 @@ function switchOver(/** @type {string} */ group) {
         : `${group} is not running. It starts on the selected node.`;
     confirmAction({
         title: `Switch ${group} over?`, meaning, yes: "Switch over", label: "To",
-        choices: others.map(machine => [machine.node, `${machine.node} (${machine.display ?? machine.says})`]),
+        choices: others.map(machine => [machine.node, `${machine.node} (${machine.display})`]),
         command: node => ["hotspare", "switchover", group, "--to", node],
     });
 }

@@ -171,9 +171,6 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
             ..
         } => timeline::show(&group, epoch, json, html.as_deref()),
         Command::WhatIf { event } => what_if::what_if(&event),
-        Command::Maintenance { mode, group } => {
-            storage_maintenance::run_by_former_name(mode == "on", group.as_deref())
-        }
         Command::Reconcile { remove } => hotspare_unit_jobs::reconcile::run(remove),
         Command::ControlBus => hotspare_unit_jobs::control_bus::serve(),
         Command::ReadDisk { path, bytes } => {

@@ -5,7 +5,7 @@
 
 use hotspare_bus::Unit;
 use hotspare_config::Group;
-use hotspare_daemon::{say, say_error};
+use hotspare_daemon::say;
 use hotspare_ipc::unfinished::repair_path;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
@@ -17,26 +17,6 @@ use std::path::{Path, PathBuf};
 
 /// The content of a flag file if maintenance mode paused failover and has to resume it.
 const RESUME: &str = "resume";
-
-/// `hotspare maintenance on|off`, which never asks.
-pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit> {
-    if on {
-        let group = name.map(|name| format!(" {name}")).unwrap_or_default();
-        say_error!(
-            "hotspare: `maintenance on` stops the services, and is now called `volume repair`\n\
-             To keep them running without failover, use `hotspare pause` instead.\n\
-             To start them again, run: hotspare maintenance off{group}"
-        );
-    }
-    run(
-        on,
-        name,
-        Confirmation {
-            dry_run: false,
-            yes: true,
-        },
-    )
-}
 
 pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<Exit> {
     ensure!(

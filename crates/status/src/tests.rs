@@ -409,7 +409,7 @@ fn json_keeps_its_released_values() {
         (&document["grade"], &document["word"]),
         (&"unprotected".into(), &"DEGRADED".into())
     );
-    let cells = ["node", "says", "votes"];
+    let cells = ["node", "display", "votes"];
     let nodes: Vec<_> = document["nodes"]
         .as_array()
         .unwrap()
@@ -419,8 +419,8 @@ fn json_keeps_its_released_values() {
     assert_eq!(
         nodes,
         [
-            [Some("alpha"), Some("leads"), Some("yes")],
-            [Some("beta"), Some("silent"), Some("silent")],
+            [Some("alpha"), Some("primary"), Some("yes")],
+            [Some("beta"), Some("unreachable"), Some("silent")],
             [Some("witness"), None, Some("yes")],
         ]
     );

@@ -304,15 +304,6 @@ pub enum Command {
     },
     /// Return this node from maintenance.
     Back,
-    /// The former name of `volume repair`. It stops the services without asking.
-    #[command(hide = true)]
-    Maintenance {
-        /// Enter or leave maintenance mode.
-        #[arg(value_parser = ["on", "off"])]
-        mode: String,
-        /// The group [default: the only one with a volume or shared disk]
-        group: Option<String>,
-    },
     /// Predict the effect of a failure.
     ///
     /// Simulates the daemons' rules to show the new primary, the units that stop and start, the outage and the effect

@@ -1,4 +1,4 @@
-# MariaDB loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
+# MariaDB loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torture-db`).
 # lab-stock: trixie mariadb-server mariadb-backup
 # lab-machines: alpha beta
 from databases import situations

@@ -1,4 +1,4 @@
-# PostgreSQL loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
+# PostgreSQL loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torture-db`).
 # lab-stock: trixie postgresql-17
 # lab-machines: alpha beta
 from databases import situations

@@ -1,4 +1,4 @@
-# Valkey loses no confirmed write under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
+# Valkey loses no confirmed write under random faults on machines whose power cuts lose unflushed writes (`make torture-db`).
 # lab-stock: trixie valkey-server
 # lab-machines: alpha beta
 from databases import situations

@@ -1,5 +1,5 @@
 # Writes, discards and flushes of all sizes on real block devices, readers of the same disks beside them through the page cache, power cuts and
-# disks that go back to an older image: make torturedisk MINUTES=60 SEED=7, FAULT=restored for those of one kind. After each fault every write
+# disks that go back to an older image: make torture-disk MINUTES=60 SEED=7, FAULT=restored for those of one kind. After each fault every write
 # that was answered is read back from the volume, and from the disk below each copy.
 # alpha's replica has internal metadata. beta's has external metadata, in a file system on its second disk.
 # lab-machines: alpha beta

@@ -20,12 +20,6 @@ pub fn forward_help() {
 /// Executes the program that implements a single-node volume command. Returns only if that fails.
 pub fn forward(arguments: &[OsString]) -> Failure {
     let (program, first, rest): (_, &[&str], _) = match arguments.split_first() {
-        Some((command, rest @ [flag, ..]))
-            if command == "force" && (flag == "--help" || flag == "-h") =>
-        {
-            ("hotspare", &["force"], rest)
-        }
-        Some((command, rest)) if command == "force" => ("hotspare", &["force", "--volume"], rest),
         Some((command, rest)) if command == "replace-peer" => ("hotspare", &["replace-peer"], rest),
         _ => ("hotspare-replicate", &[], arguments),
     };

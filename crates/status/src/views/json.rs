@@ -5,7 +5,6 @@ use crate::snapshot::{LinkSummary, Snapshot};
 use crate::verdict::{Assessment, Verdict};
 use hotspare_config::Config;
 use hotspare_core::eligibility::{CandidateCondition, Cause};
-use hotspare_ui::format::span;
 use serde_json::{Value, json};
 
 pub fn answers(snapshot: &Snapshot, verdict: &Verdict) -> Vec<Value> {
@@ -26,7 +25,6 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
         json!({
             "node": node.name,
             "condition": candidate.and_then(|candidate| candidate.condition).map(CandidateCondition::as_str),
-            "says": candidate.map(legacy_cell),
             "display": candidate.map(CandidateState::cell),
             "state": candidate.map(|candidate| &candidate.state),
             "reasons": candidate.map(CandidateState::reasons),
@@ -66,20 +64,6 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
         answer["failover"] = "pinned".into();
     }
     answer
-}
-
-/// Returns the value of the JSON key `says`, which keeps its released wording.
-fn legacy_cell(node: &CandidateState) -> String {
-    match (&node.failed, node.condition) {
-        (Some(failed), Some(CandidateCondition::Unready)) => {
-            format!("failed; may try in {}", span(failed.retry_ms))
-        }
-        (_, Some(CandidateCondition::Unready)) => "not ready".into(),
-        (_, Some(CandidateCondition::Incomplete)) => "leads in part".into(),
-        (_, condition) => condition
-            .map_or("silent", CandidateCondition::as_str)
-            .into(),
-    }
 }
 
 /// Returns the value of the JSON key `votes` for `node`.
