@@ -138,9 +138,9 @@ fn has_applied_change(file: &Path, previous: &[u8]) -> bool {
         return false;
     }
 
-    let active = String::from_utf8_lossy(&active);
+    let active = hotspare_config::decode(&active);
     hotspare_config::read(file)
-        .is_ok_and(|text| active_config::is_equivalent(&String::from_utf8_lossy(&text), &active))
+        .is_ok_and(|text| active_config::is_equivalent(&hotspare_config::decode(&text), &active))
 }
 
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime

@@ -139,7 +139,7 @@ fn save_edit(text: &str) -> Result {
     let Ok(bytes) = hotspare_config::read(path) else {
         return Ok(());
     };
-    let edit = active::decode(&bytes);
+    let edit = hotspare_config::decode(&bytes);
     if edit != text
         && edit != active::text()
         && hotspare_config::read_as_standard_kdl(path).ok().as_deref() != Some(text)

@@ -37,7 +37,9 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
         key: hotspare_node::key::public(paths::KEY).ok(),
         systemd: systemctl::version().unwrap_or(0),
         default_interfaces: ["-4", "-6"].map(default_interface),
-        text: std::fs::read_to_string(file).ok(),
+        text: hotspare_config::read(file)
+            .ok()
+            .map(|bytes| hotspare_config::decode(&bytes)),
         runs: runs && (own.is_some() || installed.is_empty()),
         clock,
         installed: units

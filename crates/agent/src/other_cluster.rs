@@ -33,7 +33,8 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
         .as_ref()
         .and_then(|it| it.config.clone())
         .or(config.as_ref().map(|it| format!("{:016x}", it.digest)));
-    let active = active::decode(&active_config::text(file, digest.as_deref()).unwrap_or_default());
+    let active =
+        hotspare_config::decode(&active_config::text(file, digest.as_deref()).unwrap_or_default());
 
     match request {
         NodeRequest::Key
@@ -114,7 +115,7 @@ fn record_active(file: &Path, active: String) -> Result<ConfigState> {
 
     let edit = hotspare_config::read(file)
         .ok()
-        .map(|bytes| active::decode(&bytes))
+        .map(|bytes| hotspare_config::decode(&bytes))
         .filter(|text| *text != active);
     Ok(ConfigState {
         revisions: revisions::record(&revisions::path(file), None, &active)?,

@@ -4,18 +4,17 @@ use kdl::{KdlDocument, KdlNode, KdlValue};
 use std::collections::BTreeMap;
 
 /// Ends a line that the NixOS module derives from the node's services, which a witness does not have.
-const DERIVED: &[u8] = b" // derived by the NixOS module\n";
+const DERIVED: &str = " // derived by the NixOS module\n";
 /// Begins the name of a unit whose comment lists the NixOS options behind the derived lines.
 const NIXOS_TARGET: &str = "nixos-modules-";
 
-/// Hashes a configuration without its derived lines.
+/// Hashes a configuration without its derived lines. A file and its decoded text have the same digest.
 #[must_use]
-pub fn digest(text: &[u8]) -> u64 {
-    let shared: Vec<&[u8]> = text
-        .split_inclusive(|byte| *byte == b'\n')
-        .filter(|line| !line.ends_with(DERIVED))
-        .collect();
-    hotspare_core::id::fnv1a(&shared.concat())
+pub fn digest(bytes: &[u8]) -> u64 {
+    let text = crate::decode(bytes);
+    let lines = text.split_inclusive('\n');
+    let shared = String::from_iter(lines.filter(|line| !line.ends_with(DERIVED)));
+    hotspare_core::id::fnv1a(shared.as_bytes())
 }
 
 /// Hashes the settings of `document`, whose source is `text`. Comments, layout, quoting, units of time and the order of
@@ -26,7 +25,7 @@ pub(crate) fn settings_digest(document: &KdlDocument, text: &str) -> u64 {
 
 fn encode_nodes(document: &KdlDocument, text: &str, sorts: bool) -> String {
     let mut nodes: Vec<&KdlNode> = document.nodes().iter().collect();
-    nodes.retain(|node| !source_line(node, text).as_bytes().ends_with(DERIVED));
+    nodes.retain(|node| !source_line(node, text).ends_with(DERIVED));
     if sorts {
         nodes.sort_by_key(|node| node.name().value());
     }

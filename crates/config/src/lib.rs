@@ -46,7 +46,7 @@ mod voters;
 
 pub use digest::digest;
 pub use disks::{Mount, unit_of_path};
-pub use encoding::{DecodedText, decode, read};
+pub use encoding::{decode, read};
 pub use hotspare_core::quorum_override::QuorumOverride;
 pub use keys::parse_key;
 pub use keywords::ALL as KEYWORDS;
@@ -516,11 +516,7 @@ impl Config {
     ///
     /// Returns every error in the text.
     pub fn parse(name: &str, text: &str) -> Result<Config, Problems> {
-        Config::parse_decoded(name, text, false)
-    }
-
-    fn parse_decoded(name: &str, text: &str, legacy_encoding: bool) -> Result<Config, Problems> {
-        let mut repaired = syntax::repair(text, legacy_encoding);
+        let mut repaired = syntax::repair(text);
         if let Some(problem) = other_formats::detect(text, &repaired) {
             return Err(Problems::new(name, text, vec![problem]));
         }

@@ -38,36 +38,25 @@ impl std::error::Error for LoadError {}
 
 /// Reads and checks the file at `path`.
 pub fn load(path: &Path) -> Result<Config, LoadError> {
-    let unreadable = |source| LoadError::Unreadable {
-        path: path.display().to_string(),
-        source,
-    };
-    load_from(path, &encoding::read(path).map_err(unreadable)?)
+    load_from(path, &read(path)?)
 }
 
 /// Parses and validates `bytes`, which the caller has read from `path`.
 pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
-    let name = path.display().to_string();
-    let unreadable = |source| LoadError::Unreadable {
-        path: name.clone(),
-        source,
-    };
-    let text = decode(bytes)
-        .map_err(|what| unreadable(std::io::Error::new(std::io::ErrorKind::InvalidData, what)))?;
-    Config::parse_decoded(&name, &text.text, text.legacy_encoding).map_err(LoadError::Invalid)
+    Config::parse(&path.display().to_string(), &decode(bytes)).map_err(LoadError::Invalid)
 }
 
 /// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit
 /// it.
 pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
-    load(path)?;
-    let unreadable = |source| LoadError::Unreadable {
+    let bytes = read(path)?;
+    load_from(path, &bytes)?;
+    Ok(syntax::standardize(&decode(&bytes)))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
+    encoding::read(path).map_err(|source| LoadError::Unreadable {
         path: path.display().to_string(),
         source,
-    };
-    let bytes = encoding::read(path).map_err(unreadable)?;
-    let text = decode(&bytes)
-        .map_err(|what| unreadable(std::io::Error::other(what)))?
-        .text;
-    Ok(syntax::standardize(&text))
+    })
 }

@@ -11,6 +11,13 @@ const EXAMPLE: &str = "hotspare is configured in KDL, for example: node \"alpha\
 
 /// Returns an error if `text` is not a hotspare configuration at all.
 pub fn detect(text: &str, repaired: &Repaired) -> Option<Problem> {
+    if let Some(at) = text.find('\0') {
+        return Some(Problem {
+            span: (at, 1).into(),
+            message: "not a text file: it contains a NUL byte".into(),
+            help: "save the configuration as UTF-8".into(),
+        });
+    }
     let names = &repaired.top_level;
     if repaired.problems.is_empty() && names.iter().all(|name| is_top_level(&name.value)) {
         return None;

@@ -75,7 +75,7 @@ fn first_displaced_volume(active: &Config, text: &str) -> Option<(usize, u16)> {
         .ok()
         .filter(|config| config.port == active.port)?;
     let raw = crate::schema::read(
-        &syntax::parse(text, &mut syntax::repair(text, false))?,
+        &syntax::parse(text, &mut syntax::repair(text))?,
         &mut Vec::new(),
     );
     raw.groups

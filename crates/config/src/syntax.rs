@@ -50,7 +50,7 @@ pub fn parse(text: &str, repaired: &mut Repaired) -> Option<KdlDocument> {
 
 /// Returns `text` with its typing errors repaired. Layout and comments are kept.
 pub fn standardize(text: &str) -> String {
-    repair(text, false).edits.repaired_text(text)
+    repair(text).edits.repaired_text(text)
 }
 
 fn restore_spans(document: &mut KdlDocument, map: &SourceMap) {

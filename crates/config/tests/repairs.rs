@@ -1,6 +1,6 @@
 //! Unambiguous typing errors and editor encodings produce the same configuration as the clean file.
 
-use hotspare_config::{Config, decode, load};
+use hotspare_config::{Config, load};
 
 const CLEAN: &str = include_str!("../../../kdl-examples/three-node.kdl");
 
@@ -178,7 +178,7 @@ fn common_encodings_are_decoded() {
             wide(&format!("\u{feff}{CLEAN}"), u16::to_be_bytes),
             true,
         ),
-        ("no-mark", wide(CLEAN, u16::to_le_bytes), true),
+        ("no-mark", wide(CLEAN, u16::to_le_bytes), false),
         ("latin", old, true),
         (
             "latin-name",
@@ -197,12 +197,16 @@ fn common_encodings_are_decoded() {
         std::fs::write(&file, &bytes).unwrap();
         let found = load(&file);
         assert_eq!(found.is_ok(), good, "{name}: {found:?}");
+        if let Err(error) = &found {
+            let fix = if name == "huge" { "limit" } else { "as UTF-8" };
+            assert!(error.to_string().contains(fix), "{name}: {error}");
+        }
         if let Ok(mut config) = found {
+            assert_eq!(config.digest, hotspare_config::digest(&bytes), "{name}");
             config.digest = 0;
             config.settings = 0;
             assert_eq!(config, read("clean", CLEAN), "{name}");
         }
     }
     std::fs::remove_dir_all(&directory).unwrap();
-    assert!(decode(b"").is_ok());
 }

@@ -42,7 +42,7 @@ impl Active {
     /// Returns `None` while the file has an edit that is not applied, because a daemon-reload would load that.
     fn load(status: &NodeStatus) -> Option<Active> {
         let text = active_config::text(Path::new(PATH), Some(&status.config)).ok()?;
-        let text = active::decode(&text);
+        let text = hotspare_config::decode(&text);
         let config = Config::parse(PATH, &text).ok()?;
         let is_applied = format!("{:016x}", config.digest) == status.config
             && node::config()?.settings == config.settings;

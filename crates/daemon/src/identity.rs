@@ -118,11 +118,11 @@ pub fn load_key(config: &Config, node: &Node) -> Result<Key> {
     Ok(key)
 }
 
-/// Reads a private key file in any supported encoding. Returns `None` if it contains no key.
+/// Reads a private key file. Returns `None` if it contains no key.
 pub fn read_key(path: &Path) -> std::io::Result<Option<Key>> {
-    Ok(hotspare_config::decode(&hotspare_config::read(path)?)
-        .ok()
-        .and_then(|file| parse_key(&file.text)))
+    Ok(parse_key(&hotspare_config::decode(&hotspare_config::read(
+        path,
+    )?)))
 }
 
 /// Formats a public key as it is written in the configuration.
@@ -134,12 +134,8 @@ pub fn format_public_key(key: &[u8; 32]) -> String {
 /// Parses the first line that is not a comment as a private key.
 #[must_use]
 pub fn parse_key(text: &str) -> Option<Key> {
-    let lines = text
-        .trim_start_matches('\u{feff}')
-        .split(['\n', '\r'])
-        .map(str::trim);
-    lines
-        .into_iter()
+    text.split(['\n', '\r'])
+        .map(str::trim)
         .find(|line| !line.is_empty() && !line.starts_with('#'))
         .and_then(hotspare_config::parse_key)
         .map(Key)

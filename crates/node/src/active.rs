@@ -1,6 +1,6 @@
 //! The configuration that the daemons are running with, and the changes that are still pending.
 
-use hotspare_config::{Config, Group, PATH};
+use hotspare_config::{Config, Group, PATH, decode};
 use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::{active_config, permissions};
 use hotspare_ipc::NodeStatus;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Returns the configuration that the daemons run with. The file may have been edited since.
 pub fn running_config() -> Option<Config> {
     let text = active_config::text(Path::new(PATH), Some(&digest()?)).ok()?;
-    Config::parse(PATH, &hotspare_config::decode(&text).ok()?.text).ok()
+    Config::parse(PATH, &decode(&text)).ok()
 }
 
 /// Returns the path of the copy that the last good copy of `file` has replaced. The start of any daemon saves a changed
@@ -69,15 +69,6 @@ pub fn file_text() -> Option<String> {
     hotspare_config::read(Path::new(PATH))
         .ok()
         .map(|bytes| decode(&bytes))
-}
-
-/// Converts a configuration file in any supported encoding to text.
-pub fn decode(bytes: &[u8]) -> String {
-    String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| {
-        hotspare_config::decode(bytes)
-            .map(|file| file.text.to_string())
-            .unwrap_or_default()
-    })
 }
 
 /// Returns the local arbiter's status for this node's own cluster.

@@ -2,6 +2,7 @@
 
 use super::manual;
 use hotspare_config::PATH;
+use hotspare_daemon::say;
 use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
 use nix::errno::Errno;
@@ -26,11 +27,27 @@ pub fn replace(path: &Path, text: &str) -> io::Result<Option<PathBuf>> {
     } else {
         before.mode() & 0o7777
     };
+    save_undecodable(&target)?;
     atomic_file::write_as(&target, text.as_bytes(), |file| {
         fchown(file, Some(before.uid()), Some(before.gid()))?;
         file.set_permissions(Permissions::from_mode(mode))
     })?;
     Ok(store_path)
+}
+
+/// Keeps a copy of a file that is not UTF-8, because the decoded text of its comments can lack characters.
+fn save_undecodable(path: &Path) -> io::Result<()> {
+    let bytes = std::fs::read(path)?;
+    if str::from_utf8(&bytes).is_err() {
+        let copy = path.with_added_extension("orig");
+        atomic_file::write(&copy, &bytes, 0o600)?;
+        say!(
+            "{} was not UTF-8; the original is saved in {}",
+            path.display(),
+            copy.display()
+        );
+    }
+    Ok(())
 }
 
 /// Fails if the configuration is managed declaratively, so that a cluster-wide change is refused before it starts.
@@ -96,6 +113,19 @@ pub fn is_by_product(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_is_not_utf_8_is_saved() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("cluster.kdl");
+        std::fs::write(&file, b"// f\xfcr").unwrap();
+        replace(&file, "first").unwrap();
+        replace(&file, "second").unwrap();
+        assert_eq!(
+            std::fs::read(file.with_extension("kdl.orig")).unwrap(),
+            b"// f\xfcr"
+        );
+    }
 
     #[test]
     fn a_symbolic_link_is_followed() {

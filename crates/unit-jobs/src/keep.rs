@@ -49,9 +49,7 @@ fn save_last_good(file: &Path) -> Result<Exit> {
         let text = hotspare_config::read(file).reading(file)?;
         let metadata = std::fs::metadata(file).reading(file)?;
         // Skip a file that is being edited; it is not active yet.
-        let digest =
-            hotspare_config::decode(&text).map(|it| hotspare_config::digest(it.text.as_bytes()));
-        if digest == Ok(found.config.digest) {
+        if hotspare_config::digest(&text) == found.config.digest {
             if file == Path::new(PATH) {
                 save_previous(file, &text, &metadata);
                 // After a downgrade, 0.4.0 would report its outdated record.

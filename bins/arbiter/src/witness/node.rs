@@ -176,7 +176,8 @@ fn parse(text: &str) -> Result<Config> {
 }
 
 fn read_config(file: &Path) -> Result<Option<String>> {
-    files::if_exists(std::fs::read_to_string(file)).reading(file)
+    let text = hotspare_config::read(file).map(|bytes| hotspare_config::decode(&bytes));
+    files::if_exists(text).reading(file)
 }
 
 fn install(file: &Path, text: &str) -> Result {

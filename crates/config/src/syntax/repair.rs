@@ -26,11 +26,10 @@ pub struct Repaired {
     pub top_level: Vec<Spanned<String>>,
 }
 
-/// Runs the repair pass. With `legacy_encoding`, non-ASCII values are errors because their decoding was a guess.
-pub fn repair(text: &str, legacy_encoding: bool) -> Repaired {
+/// Runs the repair pass.
+pub fn repair(text: &str) -> Repaired {
     let mut pass = RepairPass {
         scan: Scanner::new(text),
-        legacy_encoding,
         ..RepairPass::default()
     };
     pass.nodes();
@@ -54,7 +53,6 @@ pub fn repair(text: &str, legacy_encoding: bool) -> Repaired {
 #[derive(Default)]
 struct RepairPass<'a> {
     scan: Scanner<'a>,
-    legacy_encoding: bool,
     open_braces: Vec<OpenBrace>,
     /// The offsets of the brace that, judging by indentation, was left open, and of the line where it should have closed.
     likely_unclosed: Option<(usize, usize)>,
@@ -354,17 +352,17 @@ impl RepairPass<'_> {
             self.scan
                 .error(span, message, format!("use at most {} bytes", limits::TEXT));
             token.set_text(&text[..text.floor_char_boundary(60)]);
+        } else if key != Some("reason") && source.contains(char::REPLACEMENT_CHARACTER) {
+            self.scan.error(
+                span,
+                "the value is not valid UTF-8",
+                "save the file as UTF-8",
+            );
         } else if key == Some("reason")
             || source.starts_with(is_newline)
             || !token.value.is_string()
         {
             // Reasons and multi-line strings are free text.
-        } else if self.legacy_encoding && !source.is_ascii() {
-            self.scan.error(
-                span,
-                "the value is encoded in Latin-1 or Windows-1252, not UTF-8",
-                "save the file as UTF-8",
-            );
         } else if let Some((what, help)) = find_suspicious(source).or_else(dash) {
             self.scan
                 .error(span, format!("the value contains {what}"), help);

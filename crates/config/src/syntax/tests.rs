@@ -20,7 +20,7 @@ fn outline(document: &KdlDocument) -> String {
 }
 
 fn read(text: &str) -> Result<String, Vec<crate::Problem>> {
-    let mut repaired = repair(text, false);
+    let mut repaired = repair(text);
     parse(text, &mut repaired)
         .filter(|_| repaired.problems.is_empty())
         .as_ref()
@@ -195,7 +195,7 @@ proptest! {
     /// The crate's error recovery is recursive, so it must never be needed.
     #[test]
     fn the_parser_only_sees_valid_kdl(text in documents([KDL_FRAGMENTS, TYPING_ERRORS].concat())) {
-        let mut repaired = repair(&text, false);
+        let mut repaired = repair(&text);
         prop_assert!(parse(&text, &mut repaired).is_some() || repaired.aborted, "{:?}", repaired.edits.parser_input(&text).0);
     }
 }

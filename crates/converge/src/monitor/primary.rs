@@ -188,7 +188,9 @@ impl Monitor {
             let plan = Plan {
                 me: active.me.clone(),
                 epoch: status.epoch,
-                text: active::decode(&std::fs::read(file(name, "kdl")).reading(file(name, "kdl"))?),
+                text: hotspare_config::decode(
+                    &std::fs::read(file(name, "kdl")).reading(file(name, "kdl"))?,
+                ),
                 held_back: &parts | &generated.held_back,
             };
             self.step = Some(plan.start(&running)?);
