@@ -24,7 +24,7 @@ use hotspare_core::message::Leave;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskSocket};
-use hotspare_daemon::reload::{keeps_key, reexec};
+use hotspare_daemon::reload::{RELOAD, Requests, SHUTDOWN, block_requests, keeps_key, reexec};
 use hotspare_daemon::{Priority, clock, journal, message_id, notify, record, run, say};
 use hotspare_ipc::listener::ControlListener;
 use hotspare_os::prelude::*;
@@ -34,7 +34,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// The longest sleep of the event loop in nanoseconds, so that the watchdog is notified in time.
 const SLEEP_MAX: u64 = 1_000_000_000;
@@ -56,6 +56,7 @@ pub fn main() -> ExitCode {
 }
 
 fn vote(args: &Args) -> Result<Exit> {
+    block_requests()?;
     let clusters = open(args)?;
     if args.check {
         clusters
@@ -76,10 +77,6 @@ fn block_on(event_loop: impl Future<Output = Result<Exit>>) -> Result<Exit> {
         .build()
         .context(Exit::OsErr, "cannot start the async runtime")?
         .block_on(event_loop)
-}
-
-fn listen_for(kind: SignalKind) -> Result<Signal> {
-    signal(kind).context(Exit::OsErr, "cannot handle signals")
 }
 
 fn open(args: &Args) -> Result<Vec<ClusterVoter>> {
@@ -184,9 +181,10 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
         "cannot create the socket for the quorum disk",
     )?;
     let mut control = listen_for_status();
-    let mut terminate = listen_for(SignalKind::terminate())?;
-    let mut reload = listen_for(SignalKind::hangup())?;
-    let mut shutdown = listen_for(SignalKind::user_defined1())?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context(Exit::OsErr, "cannot handle signals")?;
+    let reload = Requests::new(RELOAD)?;
+    let shutdown = Requests::new(SHUTDOWN)?;
     let mut is_shutting_down = args.is_standalone;
     let mut exit_by = None;
 
@@ -228,7 +226,8 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
         let mut has_written = false;
         let arrived = tokio::select! {
             biased;
-            _ = shutdown.recv() => {
+            received = shutdown.next() => {
+                received?;
                 tracing::info!("shutting down as soon as no primary needs this vote");
                 is_shutting_down = true;
                 clusters.iter_mut().for_each(|cluster| cluster.leave(Leave::Soon));
@@ -242,7 +241,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
                 clusters.iter_mut().for_each(|cluster| cluster.leave(Leave::Now));
                 None
             }
-            _ = reload.recv(), if is_durable => return on_reload(args),
+            received = reload.next(), if is_durable => return received.and_then(|()| on_reload(args)),
             received = any_datagram(&sockets, &mut buffer) => Some(received?),
             received = disk_socket::receive(relay.as_ref()) => {
                 from_disk = Some(received.context(Exit::OsErr, "the socket for the quorum disk failed")?);

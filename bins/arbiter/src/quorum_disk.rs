@@ -23,7 +23,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tokio::signal::unix::SignalKind;
 
 /// The interval between attempts to open the device.
 const REOPEN_INTERVAL: Duration = Duration::from_millis(250);
@@ -38,6 +37,7 @@ const SAMPLES: usize = 3;
 
 /// Runs the voter of the disk `name`. It exits successfully if this node does not use that disk.
 pub fn vote(name: &str, args: &Args) -> Result<Exit> {
+    reload::block_requests()?;
     let config = active_config::load(&args.config[0])?;
     let given = args
         .node
@@ -192,7 +192,7 @@ struct DiskProcess {
 
 impl DiskProcess {
     async fn serve(mut self) -> Result<Exit> {
-        let mut hangup = crate::listen_for(SignalKind::hangup())?;
+        let reloads = reload::Requests::new(reload::RELOAD)?;
         let mut socket = DiskSocket::bind(&disk_socket::voter_path(&self.disk.name))
             .context(Exit::CantCreate, "cannot create the voter's socket")?;
         let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
@@ -213,7 +213,7 @@ impl DiskProcess {
             };
             tokio::select! {
                 biased;
-                _ = hangup.recv() => return Err(reload::reexec()),
+                received = reloads.next() => return received.and_then(|()| Err(reload::reexec())),
                 received = socket.receive() => self.submit(received.context(Exit::OsErr, "the socket failed")?),
                 rung = alarm.until(due) => rung.context(Exit::OsErr, "the timer failed")?,
             }

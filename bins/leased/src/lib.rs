@@ -35,7 +35,7 @@ mod voter_budgets;
 use args::Args;
 use daemon::Daemon;
 use daemon::main_loop::{Shutdown, serve};
-use hotspare_daemon::reload::reexec;
+use hotspare_daemon::reload::{block_requests, reexec};
 use hotspare_daemon::{identity, journal, run, say};
 use hotspare_os::prelude::*;
 use std::process::ExitCode;
@@ -47,6 +47,7 @@ pub fn main() -> ExitCode {
 }
 
 fn start(args: Args) -> Result<Exit> {
+    block_requests()?;
     let load = if args.check {
         hotspare_config::load
     } else {

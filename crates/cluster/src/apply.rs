@@ -34,7 +34,8 @@ fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
 
 /// Makes a daemon re-execute itself, and returns whether it then has the new configuration.
 fn reload(unit: &str, has_loaded: impl Fn() -> bool) -> bool {
-    control_unit("kill --signal=HUP", unit).is_ok() && wait::until(RELOAD_TIMEOUT, 20, has_loaded)
+    control_unit("kill --signal=HUP --kill-whom=main", unit).is_ok()
+        && wait::until(RELOAD_TIMEOUT, 20, has_loaded)
 }
 
 fn control_unit(verb: &str, unit: &str) -> Result {

@@ -21,8 +21,8 @@ use hotspare_config::{Config, PATH};
 use hotspare_daemon::active_config;
 use hotspare_ipc::NodeStatus;
 use hotspare_node::{active, control, node};
+use hotspare_os::files;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, wait};
 use monitor::Monitor;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -98,10 +98,6 @@ fn is_switching() -> bool {
 
 /// Makes the lease client re-execute itself, so that it learns which parts are in effect.
 fn reload_lease_client() -> Result {
-    // The signal would kill an instance that is still starting. Without one, `systemctl` reports the error.
-    let _ = wait::until(Duration::from_secs(5), 20, || {
-        control::status(control::call).is_some()
-    });
     systemctl::run(
         "kill --signal=HUP --kill-whom=main",
         "hotspare-leased.service",

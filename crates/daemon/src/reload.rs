@@ -1,10 +1,55 @@
 //! Reloads a daemon by re-executing it. A restart would wait for systemd, which can take longer than a lease on an
 //! overloaded host.
+//!
+//! execve(2) resets signal handlers, but keeps the signal mask and the pending signals. The signals that carry requests
+//! therefore stay blocked, and the next instance reads those that have arrived during the reload.
 
+use crate::alarm::register_readable;
 use crate::{active_config, identity, journal};
 use hotspare_os::prelude::*;
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
+use tokio::io::unix::AsyncFd;
+
+/// Asks a daemon to reload.
+pub const RELOAD: Signal = Signal::SIGHUP;
+/// Tells the arbiter that its machine is shutting down.
+pub const SHUTDOWN: Signal = Signal::SIGUSR1;
+
+/// Blocks the signals that carry requests. A daemon calls this first, so that all of its threads inherit the mask.
+pub fn block_requests() -> Result {
+    (RELOAD | SHUTDOWN)
+        .thread_block()
+        .context(Exit::OsErr, "cannot block signals")
+}
+
+/// Receives one of the signals that [`block_requests`] has blocked.
+pub struct Requests(AsyncFd<SignalFd>);
+
+impl Requests {
+    pub fn new(signal: Signal) -> Result<Requests> {
+        let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
+        SignalFd::with_flags(&SigSet::from(signal), flags)
+            .map_err(std::io::Error::from)
+            .and_then(register_readable)
+            .map(Requests)
+            .context(Exit::OsErr, "cannot handle signals")
+    }
+
+    /// Waits for the next signal. Safe to cancel.
+    pub async fn next(&self) -> Result {
+        let receive = |signals: &SignalFd| match signals.read_signal()? {
+            Some(_) => Ok(()),
+            None => Err(std::io::ErrorKind::WouldBlock.into()),
+        };
+        self.0
+            .async_io(tokio::io::Interest::READABLE, receive)
+            .await
+            .context(Exit::OsErr, "cannot read a signal")
+    }
+}
 
 /// Returns whether the loaded key is still that of this node in the configuration `file`. A changed key needs a
 /// restart, because systemd loads the credential.
@@ -19,6 +64,12 @@ pub fn keeps_key(file: &Path, node: Option<&str>) -> Result<bool> {
 #[must_use]
 pub fn reexec() -> Failure {
     journal::flush();
+    // The kernel refuses new threads during execve(2). tokio then panics, which must not abort the process.
+    std::panic::set_hook(Box::new(|_| {
+        loop {
+            std::thread::park();
+        }
+    }));
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
     Exit::OsErr.context("cannot re-execute the daemon")(

@@ -12,7 +12,7 @@ use hotspare_core::GroupId;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskDatagram};
-use hotspare_daemon::reload::keeps_key;
+use hotspare_daemon::reload::{RELOAD, Requests, keeps_key};
 use hotspare_daemon::{clock, notify};
 use hotspare_os::prelude::*;
 use std::net::SocketAddr;
@@ -62,7 +62,7 @@ pub async fn serve(
         control::listen().context(Exit::CantCreate, "cannot create the control socket")?;
     let mut terminate =
         signal(SignalKind::terminate()).context(Exit::OsErr, "cannot handle signals")?;
-    let mut reload = signal(SignalKind::hangup()).context(Exit::OsErr, "cannot handle signals")?;
+    let reload = Requests::new(RELOAD)?;
     let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
 
     let background =
@@ -111,7 +111,8 @@ pub async fn serve(
             Some(call) = calls.recv(), if reloads.is_empty() => Event::Call(call),
             Some((group, observed)) = observed.recv() => Event::Observed(group, observed),
             _ = terminate.recv() => Event::Shutdown(Shutdown::Exit),
-            _ = reload.recv() => {
+            received = reload.next() => {
+                received?;
                 let file = args.config.clone();
                 let name = args.node.clone();
                 reloads.spawn_on(async move { on_reload(&file, name.as_deref()) }, &background);

@@ -1,0 +1,14 @@
+# Reload signals that arrive during a reload kill neither the lease client nor the arbiter, and cost no lease.
+# lab-config: outage-budget "6s"; boot-grace "2s"
+from fixtures.hiccups import protected, undisturbed
+
+DAEMONS = "hotspare-leased hotspare-arbiter"
+start_all()
+primary, standby = protected(alpha, beta)
+
+with undisturbed(primary, standby, f"nginx {DAEMONS}"):
+    # The pauses vary, so that the signals meet every stage of the exec and of the start.
+    primary.succeed(f"pids=$(systemctl show -P MainPID {DAEMONS}); for n in $(seq 300); do kill -HUP $pids; sleep 0.0$((n % 4))$((n % 7)); done")
+
+starts = primary.succeed("journalctl -b -o cat -u hotspare-leased | grep -c 'default: resumed the lease'")
+t.assertGreater(int(starts), 10, "the signals caused hardly any reload")
