@@ -78,9 +78,17 @@ pub fn main() -> ExitCode {
         Action::Refresh => prove::refresh(),
         Action::Reset => reset::run(&args.group),
         Action::Strays => strays::handle_reported(),
-        Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),
+        Action::Up => report_up(&args.group),
         Action::GiveUp => give_up(&args.group),
     })
+}
+
+fn report_up(group: &str) -> Result<Exit> {
+    let reported = call_lease_client(&ControlRequest::Up {
+        group: group.into(),
+    });
+    restart::forget_starts(group)?;
+    reported
 }
 
 /// Reports a failed unit, given as GROUP:UNIT. systemd passes the cause in `MONITOR_SERVICE_RESULT` (systemd.exec(5)).

@@ -1,4 +1,4 @@
-//! Restarts the failed services of a primary that has no successor.
+//! Restarts the failed services of a primary that has no successor, and keeps start limits from blocking a group.
 
 use crate::systemd::{self, target_dependencies, unit_name};
 use hotspare_daemon::clock;
@@ -15,29 +15,45 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result {
     let is_probe = |unit: &str| unit.starts_with("cluster-probe-");
     let is_service = |unit: &str| !unit.ends_with(".mount") && !hotspare_config::is_own_unit(unit);
     let failure = monotonic_time(failed_at)?;
-    let members = target_dependencies(group, "Wants,ConsistsOf")?;
+    let mut members = target_dependencies(group, "Wants,ConsistsOf")?;
     let shown = systemd::show(&format!("Id,{}", LastInvocation::PROPERTIES), &[failed])?;
     let is_member = members.iter().any(|unit| unit == value(&shown, "Id"));
     if !is_member || !open_file(group).exists() || !needs_restart(&shown, failure) {
         return Ok(());
     }
 
-    let units = [failed];
     say!("{group}: restarting {failed}");
-    // This lifts the start limit, also of the units that have failed as a consequence.
+    let up = unit_name(group, "cluster-up", "service");
+    let is_other =
+        |unit: &String| unit != failed && (is_service(unit) || is_probe(unit) || *unit == up);
+    // This lifts the start limit, also of the members that it needs or that have failed as a consequence.
+    members.retain(|unit| unit == failed || is_other(unit));
+    systemd::run("reset-failed", &members)?;
+
     let mut wanted = target_dependencies(group, "Wants")?;
-    wanted.retain(|unit| {
-        is_service(unit) || is_probe(unit) || *unit == unit_name(group, "cluster-up", "service")
-    });
-    let wanted: Vec<&str> = wanted
-        .iter()
-        .map(String::as_str)
-        .filter(|unit| !units.contains(unit))
-        .collect();
-    systemd::run("reset-failed", &[units.as_slice(), &wanted].concat())?;
+    wanted.retain(is_other);
     // The mode protects the stop jobs of a switchover that has begun meanwhile.
-    systemd::run("restart --no-block --job-mode=fail", &units)?;
+    systemd::run("restart --no-block --job-mode=fail", &[failed])?;
     systemd::run("start --no-block --job-mode=fail", &wanted)
+}
+
+/// Clears the start counters of a group that has just come up, so that a change of role never counts towards a
+/// member's `StartLimitBurst=`. The limit still applies to the crashes within a lease term.
+pub fn forget_starts(group: &str) -> Result {
+    let members = target_dependencies(group, "Wants,ConsistsOf")?;
+    let shown = systemd::show("Id,LoadState,ActiveState,SubState", &members)?;
+    systemd::run("reset-failed", &healthy_units(&shown))
+}
+
+/// Lists the units for which `reset-failed` erases no failure.
+fn healthy_units(shown: &str) -> Vec<&str> {
+    let is_healthy = |unit: &&str| {
+        value(unit, "LoadState") == "loaded"
+            && !matches!(value(unit, "ActiveState"), "failed" | "deactivating")
+            && !value(unit, "SubState").contains("auto-restart")
+    };
+    let units = shown.split("\n\n").filter(is_healthy);
+    units.map(|unit| value(unit, "Id")).collect()
 }
 
 /// Converts a time on the boot clock to the clock of systemd's timestamps.
@@ -58,6 +74,21 @@ fn needs_restart(shown: &str, failure: Duration) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_or_crashing_member_keeps_its_start_counter() {
+        let shown = [
+            ("up", "active", "running"),
+            ("slow", "activating", "start"),
+            ("job", "inactive", "dead"),
+            ("broken", "failed", "failed"),
+            ("crashing", "activating", "auto-restart"),
+        ]
+        .map(|(id, state, detail)| {
+            format!("Id={id}\nLoadState=loaded\nActiveState={state}\nSubState={detail}\n")
+        });
+        assert_eq!(healthy_units(&shown.join("\n")), ["up", "slow", "job"]);
+    }
 
     #[test]
     fn a_unit_is_left_alone_once_it_has_been_started_or_stopped() {
