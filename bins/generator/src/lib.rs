@@ -15,9 +15,11 @@ use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, identity, message_id, run};
 use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
-use hotspare_units::group::{ConfigSource, render_blocked, render_group, render_support};
+use hotspare_units::group::{
+    ConfigSource, drop_in_path, render_blocked, render_group, render_support,
+};
 use hotspare_units::unit_files::UnitFiles;
-use hotspare_units::{Files, former, membership, node, suspension, takeover};
+use hotspare_units::{Files, former, membership, network, node, suspension, takeover};
 use source::ConfigLoader;
 use std::fs;
 use std::path::Path;
@@ -114,6 +116,8 @@ fn generate(args: &Args) -> Result<Exit> {
 
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
     files.extend(node::daemon_drop_ins(node, votes_elsewhere));
+    let is_gated = |unit: &str| files.contains_key(&drop_in_path(unit));
+    files.extend(network::keep_on_shutdown(&unit_files, is_gated));
     if let Some((config, me)) = node {
         files.extend(node::fence_drop_ins(config, me));
         files.extend(node::disk_heartbeat_drop_ins(config, me));

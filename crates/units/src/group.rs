@@ -81,7 +81,9 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     files
 }
 
-fn drop_in_path(unit: &str) -> String {
+/// Returns the path of the drop-in that ties `unit` to a role.
+#[must_use]
+pub fn drop_in_path(unit: &str) -> String {
     format!("{unit}.d/50-hotspare.conf")
 }
 
@@ -272,7 +274,7 @@ pub fn render_support(
     let mut files = cleanup::render(group, members, unit_files);
     files.extend(hostname::render(group, members, unit_files));
     files.extend(addresses::early_claim(group, unit_files));
-    files.extend(roles::keep_network(group, unit_files));
+    files.extend(crate::network::keep_on_isolate(group, unit_files));
     let gated = group.units.iter().chain(members.keys());
     files.extend(crate::shutdown::render(gated, unit_files));
 

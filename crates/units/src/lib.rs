@@ -12,6 +12,7 @@ pub mod hostname;
 pub mod membership;
 pub mod mounts;
 pub mod names;
+pub mod network;
 pub mod node;
 mod probes;
 mod replica;

@@ -1,8 +1,7 @@
 //! The targets of a group's two roles, and the units that start them.
 
-use crate::builder::{Files, UnitFile, drop_in, new_unit};
+use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
-use crate::unit_files::UnitFiles;
 use hotspare_os::paths::ORDERS;
 
 /// Renders these units. The primary role wants those in `start_order`.
@@ -30,31 +29,8 @@ pub fn render(group: &UnitNames, start_order: &str) -> Files {
 
 /// Only the default group supports `systemctl isolate`, which needs `Requires=multi-user.target`. Other groups avoid that
 /// dependency, because it makes systemd examine every unit of the machine on each role change.
-fn allows_isolate(group: &UnitNames) -> bool {
+pub fn allows_isolate(group: &UnitNames) -> bool {
     group.name == "default"
-}
-
-/// Keeps the node's network up when a role is isolated. That stops every unit that multi-user.target does not pull in,
-/// which includes those that a device, udev or D-Bus has started.
-pub fn keep_network(group: &UnitNames, unit_files: &UnitFiles) -> Files {
-    if !allows_isolate(group) {
-        return Files::new();
-    }
-    let providers = ["network.target", "network-online.target"]
-        .into_iter()
-        .flat_map(|target| unit_files.references_to(target))
-        .filter(|it| it.directive == "Before" && it.unit.ends_with(".service"))
-        .map(|it| it.unit.as_str());
-
-    // The ordering of NixOS's address units differs between its releases.
-    let scripted = unit_files
-        .names_from("network-addresses-")
-        .filter(|name| name.ends_with(".service"));
-    let file = drop_in("Isolating a role must not take the network down").ignore_isolate();
-    providers
-        .chain(scripted)
-        .map(|unit| (format!("{unit}.d/50-hotspare-network.conf"), file.clone()))
-        .collect()
 }
 
 /// Neither isolation nor a NixOS activation may change the role.
