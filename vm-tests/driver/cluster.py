@@ -274,7 +274,7 @@ class Cluster:
             if name == "witness":
                 self.without_nginx(machine)
                 continue
-            self.enable(machine, "hotspare-leased.service")
+            self.enable(machine, "hotspare-leased.service", "hotspare-footprint.service")
             self._site(machine)
         if self.peer is not None:
             self.without_nginx(self.machines["witness"])

@@ -1,6 +1,7 @@
 # Stopping a MariaDB primary acknowledges no commit that is waiting for the standby. With a healthy standby, the stop is clean.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
+# lab-unhealthy: the database adapter is removed from one node
 from databases import situations
 from cluster import REPO
 from databases.replicated import TIMEOUT, await_status, logged

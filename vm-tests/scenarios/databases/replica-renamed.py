@@ -1,5 +1,6 @@
 # A `replica` group that is renamed by hand does not promote its outdated first node, and runs again under its old name.
 # lab-slow: yes
+# lab-unhealthy: alpha is not in the in-sync set
 FILE = "/etc/hotspare/cluster.kdl"
 GROUP = """group "old" {
     candidates "alpha" "beta"
@@ -45,7 +46,7 @@ with subtest("the new name has no in-sync set, and no node is promoted"):
     reboot_with(text.replace('group "old"', 'group "new"'))
     assert_not_promoted("belongs to group old")
 
-with subtest("the empty record of an older release has the same effect"):
+with subtest("an empty record from a restored disk has the same effect"):
     alpha.succeed("truncate -s 0 /var/lib/hotspare/old.begun; systemctl restart hotspare-leased")
     assert_not_promoted("may belong to group old")
 

@@ -1,5 +1,5 @@
-# A primary is not reset while its killed service frees 8 GiB of memory, whether the gate or the stop proof has killed it.
-# lab-config: unit "large.service"; hold-down "1s"
+# With `on-quorum-loss "kill"`, a primary is not reset while its killed service frees 8 GiB of memory, whether the gate or the stop proof has killed it.
+# lab-config: on-quorum-loss "kill"; unit "large.service"; hold-down "1s"
 # lab-slow: yes
 from fixtures.hiccups import blackout, protected
 

@@ -3,6 +3,7 @@
 # lab-spares: spare
 # lab-config: outage-budget "16s"
 # lab-slow: yes
+# lab-unhealthy: a fence device controls the wrong machine
 from packages import logins
 from power import Power
 

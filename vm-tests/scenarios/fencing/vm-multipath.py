@@ -2,6 +2,7 @@
 # back gets the key as well, and what is written goes over it when the first one dies.
 # lab-machines: alpha beta witness
 # lab-config: shared "/dev/mapper/san" { mount "/srv/files" type="ext4"; }; unit "log.service"; hold-down "1s"
+# lab-unhealthy: an interface of beta is down
 from iscsi import EXPORT, initiator
 from shared_disk import SLOW, SharedDisk
 

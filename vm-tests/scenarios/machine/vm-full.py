@@ -2,6 +2,7 @@
 # A service that cannot write any more fails, and is up where there is room.
 # lab-machines: alpha
 # lab-config: unit "notes.service"; hold-down "1s"
+# lab-unhealthy: alpha's disk is full
 from machine_leads import SLOW, machine_leads, turns
 
 # Writes where it is told to; the disk comes into it later.

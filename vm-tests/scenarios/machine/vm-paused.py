@@ -8,9 +8,9 @@ import time
 
 from machine_leads import SLOW
 
-# Prints the guest's uptime when the group's last process has gone, without starting a program.
+# Prints the guest's uptime when the group is frozen or its last process has gone, without starting a program.
 WATCH = """exec 3<> <(:)
-while read -r _ populated < /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events && ((populated)); do read -t 0.05 -u 3; done
+while { read -r _ populated; read -r _ frozen; } < /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events && ((populated && !frozen)); do read -t 0.05 -u 3; done
 read -r now _ < /proc/uptime
 echo $now > /run/ended
 """
@@ -49,7 +49,7 @@ status = beta.wait_until_succeeds("hotspare status -v", 2 * SLOW)
 LEASE = int(re.search(r"of (\d+) ms left", status)[1]) / 1000
 alpha.copy_text("/root/watch", WATCH)
 
-with subtest("cut off, it is killed at 9/12 of the lease and gone by 10/12"):
+with subtest("cut off, it is frozen by 10/12 of the lease"):
     t.assertTrue(LEASE * 4 / 12 < overlap(is_cut_off=True) < LEASE * 10 / 12)
 
 with subtest("connected, it stops by its next renewal"):

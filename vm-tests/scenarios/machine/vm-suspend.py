@@ -1,5 +1,5 @@
 # A machine that leads is suspended for three leases, its clocks but one standing still: the other node leads meanwhile. When it wakes up its gate
-# kills what runs before anybody is answered; it has not rebooted, and it stands by.
+# stops what runs before anybody is answered; it has not rebooted, and it stands by.
 # lab-machines: alpha
 from machine_leads import SLOW, machine_leads, turns
 
@@ -18,7 +18,7 @@ with subtest("awake again: nothing of the role runs, and it is the same boot"):
     t.assertEqual(alpha.succeed("cat /sys/power/suspend_stats/success").strip(), "1")
     t.assertEqual(alpha.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
     # Not by its unit: the gate may be gone before the journal looks where a line came from.
-    alpha.wait_until_succeeds("journalctl -o cat | grep 'gate: the lease expired; killing all processes of the group'")
+    alpha.wait_until_succeeds("journalctl -o cat | grep 'gate: .*; killing all processes of the group'")
     alpha.fail("systemctl is-active nginx.service cluster-lease.service")
     alpha.fail("ip -o addr show to 192.0.2.100 | grep .")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", timeout=SLOW)

@@ -1,6 +1,7 @@
 # The guide's DNS record and health check follow the primary, and a provider that needs 90 s causes no second move.
 # lab-packages: openssh-server haproxy python3
 # lab-slow: yes
+# lab-unhealthy: a firewall drops beta's datagrams
 import shutil
 
 import packages

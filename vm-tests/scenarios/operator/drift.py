@@ -1,6 +1,6 @@
-# Status names drifted files, unreplicated data and an untried standby without failing, and the commands resolve them.
+# With `footprint "warn"`, status names drifted files, unreplicated data and an untried standby without failing, and the commands resolve them.
 # lab-packages: openssh-server openssh-client sudo polkitd
-# lab-config: outage-budget "8s"; boot-grace "60s"; unit "app.service"
+# lab-config: footprint "warn"; outage-budget "8s"; boot-grace "60s"; unit "app.service"
 # lab-slow: yes
 from packages import logins
 
@@ -23,6 +23,7 @@ def clears(text):
 
 
 for node in (alpha, beta):
+    (node.root / "etc/systemd/system/multi-user.target.wants/hotspare-footprint.service").unlink()
     for name, text in FILES.items():
         path = node.root / "etc/systemd/system" / name
         path.parent.mkdir(exist_ok=True)

@@ -2,6 +2,7 @@
 # lab-packages: openssh-server openssh-client
 # lab-config: outage-budget "8s"
 # lab-slow: yes
+# lab-unhealthy: failover is paused, and the groups are stopped
 import json
 import re
 

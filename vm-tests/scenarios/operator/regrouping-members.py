@@ -1,6 +1,7 @@
 # A member of a target stays on one node when restarts load a configuration in which another group lists it.
 # lab-config: outage-budget "8s"; unit "app.target"
 # lab-slow: yes
+# lab-unhealthy: the unit files of the candidates differ
 FILE = "/etc/hotspare/cluster.kdl"
 RESTART = "systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat; systemctl try-restart hotspare-leased"
 WEB = 'group "web" { candidates "beta" "alpha"; unit "part.service"; outage-budget "8s"; }\n'

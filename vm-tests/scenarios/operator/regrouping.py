@@ -1,6 +1,7 @@
 # An address and its unit stay on one node while the nodes disagree about their group, and a lock survives a reload.
 # lab-config: outage-budget "8s"
 # lab-slow: yes
+# lab-unhealthy: alpha's configuration differs, and one of its units can run twice
 FILE = "/etc/hotspare/cluster.kdl"
 MOVED = '    unit "nginx.service"\n    address "192.0.2.100/24" interface="eth1"\n'
 HAS_ADDRESS = "ip -o address show eth1 | grep ' 192.0.2.100/'"

@@ -19,7 +19,7 @@ for unit in ("kea-dhcp4-server", "rabbitmq-server"):
     (witness.root / f"etc/systemd/system/multi-user.target.wants/{unit}.service").unlink()
 start_all()
 check(alpha)
-alpha.wait_until_succeeds("hotspare status", timeout=60)
+alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=60)
 alpha.crash()
 check(beta)
 beta.succeed("nsenter --uts --mount --target $(systemctl show -P MainPID rabbitmq-server) rabbitmqctl list_queues")

@@ -13,11 +13,13 @@ new = old.replace(ADDRESS, f"{ADDRESS}; {ADDRESS.replace('100', '101')}")
 t.assertNotEqual(old, new)
 
 with subtest("a former primary whose file was edited again before the handover"):
+    alpha.succeed("hotspare pause")  # the running group does not follow the change
     for node in (witness, beta, alpha):
         node.copy_text(FILE, new)
         node.succeed("hotspare apply")
     alpha.copy_text(FILE, new.replace('hold-down "1s"', 'hold-down "2s"'))
     beta.wait_until_succeeds("hotspare switchover --to beta", 60)
+    beta.succeed("hotspare resume")
     beta.wait_until_succeeds(IS_REPORTED, 30)
     alpha.fail(HAS_SECOND_ADDRESS)
     alpha.copy_text(FILE, new + "// A comment is no edit.\n")

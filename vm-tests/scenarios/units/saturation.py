@@ -2,6 +2,7 @@
 # lab-config: outage-budget "15s"; boot-grace "60s"; unit "apache2.service"; unit "postgresql@17-main.service"
 # lab-packages: apache2 apache2-utils postgresql-17
 # lab-slow: yes
+# lab-unhealthy: PostgreSQL's data is not replicated
 import os
 
 from fixtures.unit_groups import observe
@@ -19,7 +20,8 @@ for node in machines:
     with (node.root / "etc/postgresql/17/main/pg_hba.conf").open("a") as file:
         file.write("host all all 192.0.2.0/24 trust\n")
 start_all()
-alpha.wait_until_succeeds("hotspare status", timeout=120)
+alpha.wait_for_unit("cluster-up.service", timeout=120)
+alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=120)
 client.succeed("pgbench -h vip -U postgres -i postgres")
 
 for port, command in LOAD.items():
@@ -33,5 +35,5 @@ for _ in range(MINUTES):
     t.assertEqual([reason for reason in seen.reasons if "hangs" in reason], [])
     alpha.succeed(f"systemctl reload {SERVERS}")
 client.succeed("journalctl -u load-5432 | grep 'tps = '", "systemctl stop 'load-*'")
-alpha.wait_until_succeeds("hotspare status", timeout=60)
+alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'primary: serving$'", timeout=60)
 alpha.fail("journalctl -u hotspare-leased | grep -F '(hung)'")

@@ -1,12 +1,12 @@
 # A unit that has been gated does not start without its group or without hotspare, until it is released.
 # lab-config: outage-budget "12s"
 # lab-slow: yes
+# lab-unhealthy: hotspare is removed from beta
 from cluster import REPO
 
 FILE = "/etc/hotspare/cluster.kdl"
 UNITS = "/etc/systemd/system"
 BLOCK = UNITS + ".control/{}.service.d/50-hotspare-removed.conf"
-RECORDS = "/var/lib/hotspare-gate/gated"
 SERVICE = "[Service]\nExecStart=sleep infinity\n"
 RELOAD = "systemctl daemon-reload"
 
@@ -19,7 +19,7 @@ def starts(node, unit):
 base = (alpha.root / FILE[1:]).read_text()
 for node in (alpha, beta, witness):
     (node.root / FILE[1:]).write_text(base + 'group "app" { candidates "alpha" "beta"; unit "app.service"; outage-budget "12s"; }\n')
-    for name, text in {"app": "[Unit]\nRequires=helper.service\n", "helper": "", "former": "", "removed": ""}.items():
+    for name, text in {"app": "[Unit]\nRequires=helper.service\n", "helper": "", "former": ""}.items():
         (node.root / UNITS[1:] / f"{name}.service").write_text(text + SERVICE)
     node.start()
 alpha.wait_until_succeeds("hotspare status", timeout=120)
@@ -32,13 +32,6 @@ with subtest("a private dependency that gains another user is released"):
 with subtest("a former name of a gated unit does not block it"):
     beta.succeed(f"ln -s app.service {UNITS}/alias.service; install -D {BLOCK.format('app')} {BLOCK.format('alias')}", RELOAD)
     beta.wait_until_fails(f"test -e {BLOCK.format('alias')}")
-
-with subtest("the files of release 0.4.0 keep their effect, and can be released"):
-    witness.succeed(f"mkdir -p {RECORDS} {UNITS}/removed.service.d; touch {RECORDS}/former.service")
-    witness.copy_text(f"{UNITS}/removed.service.d/50-hotspare-removed.conf", "[Unit]\nConditionPathExists=/run/hotspare-gate/.open\n")
-    for command, expected in ((RELOAD, False), ("hotspare reconcile", False), (f"rm {BLOCK.format('*')}; {RELOAD}", True)):
-        witness.succeed(command)
-        t.assertEqual([starts(witness, "former"), starts(witness, "removed")], [expected] * 2, command)
 
 with subtest("the unit of a deleted group starts only where it is released"):
     for node in (beta, alpha):

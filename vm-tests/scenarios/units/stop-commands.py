@@ -1,6 +1,7 @@
 # The stop commands of a oneshot run after a lost lease, and a node is not eligible while one has not finished.
 # lab-config: unit "tunnel@wg0.service"; unit "slow.service"; outage-budget "8s"; hold-down "1s"
 # lab-slow: yes
+# lab-unhealthy: a stop command's program is missing on beta
 ONESHOT = "[Service]\nType=oneshot\nRemainAfterExit=yes\n"
 UNITS = {
     "tunnel@.service": ONESHOT + "ExecStart=mkdir /run/%i\nExecStop=sleep 0.3\n"

@@ -1,6 +1,7 @@
 # The stop commands of daemons and of a generated service finish after a lost lease, and the node is ready again unaided.
 # lab-config: unit "plain@a.service"; unit "restarting.service"; unit "script.service"; outage-budget "4s"; hold-down "1s"
 # lab-slow: yes
+# lab-unhealthy: beta is in neither role
 DAEMON = "[Service]\nExecStartPre=mkdir /tmp/left-%N\nExecStart=sleep infinity\n"
 UNDO = "sh -c 'sleep 1; test -O /tmp/left-%N && rmdir /tmp/left-%N'\n"
 SCRIPT = f"[Service]\nType=forking\nRemainAfterExit=yes\nGuessMainPID=no\nExecStart=mkdir /tmp/left-%N\nExecStop={UNDO}"

@@ -1,6 +1,7 @@
 # A backup of XFS that is mounted on the standby does not keep it from taking over.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
+# lab-unhealthy: alpha has writes that the volume lacks
 from data_site import DATA, SETUP, DataSite, run
 
 site = DataSite(alpha, beta, witness)

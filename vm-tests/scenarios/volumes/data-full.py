@@ -1,6 +1,7 @@
 # A full volume moves nothing, status names it, and the service returns once there is space. Another failure still moves.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
+# lab-unhealthy: the service cannot start on alpha
 from data_site import DATA, SETUP, DataSite, run
 
 EPOCH = "hotspare status --json | jq .groups[0].epoch"

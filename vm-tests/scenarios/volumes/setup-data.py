@@ -2,6 +2,7 @@
 # lab-stock: trixie postgresql rsync e2fsprogs xfsprogs btrfs-progs kmod
 # lab-machines: alpha beta
 # lab-slow: yes
+# lab-unhealthy: hotspare is removed from beta
 from databases.stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, start_writer
 
 COMMAND = f"{SETUP} --witness witness --data {DATA} --disk /dev/vdb 2>&1"

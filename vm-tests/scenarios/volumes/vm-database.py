@@ -1,6 +1,7 @@
 # PostgreSQL on ext4 on a volume, in virtual machines: whatever happens to either node, every commit that a client was told of is there.
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "db.service"; outage-budget "6s"
+# lab-unhealthy: the lease clients and the replicas are stopped
 from database import SLOW, Database, leads, wait_equal, who_leads
 from watchdog import SOFTDOG, STARVE, arm, comes_back, die, is_reset
 
@@ -45,14 +46,15 @@ with subtest("the standby comes back, and loses its power while it is made equal
     beta.start()
     wait_equal(alpha, beta)
 
-with subtest("the primary is cut off under load: its writers get an error, it is unmounted, no reboot, and it is standby again"):
+with subtest("the primary is cut off under load: after the partition it is unmounted, no reboot, and it is standby again"):
     boot = alpha.succeed("cat /proc/sys/kernel/random/boot_id")
     db.commits_go_on()
     alpha.block()
     leads(beta)
     db.nothing_is_lost(beta, db.commits_go_on())
-    alpha.wait_until_fails("findmnt /srv/data || systemctl is-active db.service hotspare-volume@data.service", timeout=120)
+    alpha.succeed("grep -x 'frozen 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
     alpha.unblock()
+    alpha.wait_until_fails("findmnt /srv/data || systemctl is-active db.service hotspare-volume@data.service", timeout=120)
     wait_equal(beta, alpha)
     t.assertEqual(alpha.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
     alpha.require_unit_state("cluster-standby.target")

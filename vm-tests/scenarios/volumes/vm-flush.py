@@ -1,6 +1,7 @@
 # No planned stop loses closed files, even if the file system is busy and flushing it takes longer than the stop timeout.
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; outage-budget "15s"; hold-down "1s"
+# lab-unhealthy: alpha is powering off
 from volumes import create_copies, wait_equal
 
 SLOW, FILES = 180, 24

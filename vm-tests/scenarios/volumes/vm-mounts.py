@@ -2,6 +2,7 @@
 # the services stop with their mount and never start on another, and a damaged file system is refused and then repaired in maintenance mode.
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; mount "/var/lib/postgresql" type="ext4"; }; unit "postgresql@17-main.service"; outage-budget "15s"; hold-down "1s"
+# lab-unhealthy: hotspare is removed from both candidates
 from cluster import REPO
 from volumes import create_copies, wait_equal
 
@@ -43,33 +44,33 @@ with subtest("a package script can change its data directory on the standby"):
     beta.fail(f"touch {DATA}/new")
 
 with subtest("maintenance mode exposes the device alone, and a damaged file system is not mounted"):
-    assert DEVICE in alpha.succeed("hotspare maintenance on")
+    assert DEVICE in alpha.succeed("hotspare volume repair --yes")
     alpha.succeed("systemctl start postgresql@17-main")
     alpha.fail(f"findmnt {DATA}", "pg_isready", "ip address | grep 192.0.2.100")
     beta.wait_until_succeeds("(! hotspare status) | grep 'maintenance mode'")
     alpha.succeed(f"debugfs -w -R 'unlink archive' {DEVICE}; debugfs -w -R 'ssv state 2' {DEVICE}")
-    alpha.fail("hotspare maintenance off", f"findmnt {DATA}")
+    alpha.fail("hotspare volume repair --done", f"findmnt {DATA}")
     alpha.succeed("journalctl -b -o cat | grep 'needs manual repair'")
 
 with subtest("the repair is replicated"):
     t.assertEqual(alpha.execute(f"fsck.ext4 -fy {DEVICE}")[0], 1)
-    alpha.succeed("hotspare maintenance off", "pg_isready")
+    alpha.succeed("hotspare volume repair --done", "pg_isready")
     beta.wait_until_succeeds("hotspare status", timeout=SLOW)
-    beta.succeed("hotspare maintenance on", f"fsck.ext4 -fn {DEVICE}", "hotspare maintenance off", "pg_isready", timeout=SLOW)
+    beta.succeed("hotspare volume repair --yes", f"fsck.ext4 -fn {DEVICE}", "hotspare volume repair --done", "pg_isready", timeout=SLOW)
     beta.wait_until_succeeds("hotspare status", timeout=SLOW)
 
 with subtest("another file system on the mount point is reported, and no service starts on it"):
-    beta.succeed("hotspare maintenance on", f"mount -t tmpfs other {DATA}")
+    beta.succeed("hotspare volume repair --yes", f"mount -t tmpfs other {DATA}")
     # A second monitor samples faster, and leaves no finding in the status.
     beta.succeed("systemd-run -q --unit=monitor -p User=hotspare -p RuntimeDirectory=monitor hotspare health --every 200ms")
     beta.wait_until_succeeds(f"grep 'is mounted instead of {DEVICE}' /run/monitor/found")
     last_start = beta.succeed("systemctl show -P InactiveExitTimestampMonotonic nginx")
-    beta.fail("hotspare maintenance off")
+    beta.fail("hotspare volume repair --done")
     t.assertEqual(beta.succeed("systemctl show -P InactiveExitTimestampMonotonic nginx"), last_start)
     beta.wait_until_succeeds(f"journalctl -b -o cat | grep 'cannot start group default on {DATA}: other (tmpfs)'")
     beta.wait_until_fails("systemctl list-jobs | grep hotspare-giveup")
     beta.fail(f"findmnt {DATA}")  # the return to maintenance mode has stopped the mount unit
-    beta.succeed("hotspare maintenance off", "pg_isready", timeout=SLOW)
+    beta.succeed("hotspare volume repair --done", "pg_isready", timeout=SLOW)
     beta.wait_until_succeeds(f"test -s /run/monitor/found && ! grep {DEVICE} /run/monitor/found")
     beta.succeed("systemctl stop monitor")
 

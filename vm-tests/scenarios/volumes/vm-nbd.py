@@ -69,7 +69,7 @@ with subtest("attaching, engine restarts and a switchover cause no kernel errors
         t.assertEqual([line for line in lines if "nbd" in line and "shutting down sockets" not in line], [])
 
 for old, new, hangs in ((beta, alpha, False), (alpha, beta, True)):
-    with subtest(f"a partitioned primary whose engine {'hangs' if hangs else 'runs'} fails its I/O and stops without a reset"):
+    with subtest(f"a partitioned primary whose engine {'hangs' if hangs else 'runs'} learns of its successor, fails its I/O and stops without a reset"):
         boot, last = old.succeed("cat /proc/sys/kernel/random/boot_id"), acknowledged(old)
         old.block()
         if hangs:
@@ -77,8 +77,8 @@ for old, new, hangs in ((beta, alpha, False), (alpha, beta, True)):
         old.succeed("systemd-run -q --unit=reader sh -ec 'while :; do dd if=/dev/hotspare/data of=/dev/null count=1 iflag=direct; sleep 1; done'")
         new.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
         t.assertEqual(old.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
+        old.unblock()
         expect_failover(old, new, last)
         old.wait_until_succeeds("systemctl is-failed reader", timeout=TIMEOUT)
-        old.unblock()
         wait_equal(new, old, timeout=TIMEOUT)
         old.fail("journalctl -k -o cat | grep -E 'BUG:|Oops|blocked for more than'")

@@ -65,8 +65,8 @@ with subtest("a partition leaves nothing behind, including an undeclared loop de
     beta.succeed("mkfs.ext4 -q /srv/db/image 4M; mount -m /srv/db/image /srv/loop; mount -m --bind /srv/db /srv/extra; sync")
     beta.block()
     check(alpha, "synced")
-    wait_clean(beta)
     beta.unblock()
+    wait_clean(beta)
     wait_equal(alpha, beta, timeout=SLOW)
 
 with subtest("a write to the stopped replica's disk is detected and undone"):

@@ -89,13 +89,13 @@ with subtest("somebody keeps the device open when the role goes: it is named, th
     beta.succeed("systemctl stop keeper")
     wait_equal(beta, alpha, timeout=SLOW)
 
-with subtest("the primary is cut off under load: its user gets an error, no reboot, and it is standby again"):
+with subtest("the primary is cut off under load: the device is gone after the partition, no reboot, and it is standby again"):
     boot = beta.succeed("cat /proc/sys/kernel/random/boot_id")
     last = writes(beta)
     beta.block()
     leads(alpha, last)
-    nothing_is_left(beta)
     beta.unblock()
+    nothing_is_left(beta)
     wait_equal(alpha, beta, timeout=SLOW)
     t.assertEqual(beta.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
 

@@ -1,5 +1,5 @@
-# A group that has a volume with data gets a second one: it begins where the group is led from alone, and the other nodes are candidates again when they
-# have both. Before that a copy that was said to have the first data is refused, and loses nothing.
+# A running group gets a second volume whose replicas are created manually. The standby is not eligible until it has both, and the
+# service is not restarted.
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; hold-down "1s"
 from volumes import make_copies, nothing_is_lost, wait_equal, wait_writes
 
@@ -12,37 +12,24 @@ wait_equal(alpha, beta)
 wait_writes(alpha)
 text = alpha.succeed(f"cat {FILE}").replace('unit "writer.service"', 'volume "log" { backing "/var/lib/log.img"; frontend "socket"; }; unit "writer.service"', 1)
 
-with subtest("the standby's copy is away, so that the primary's alone counts"):
-    beta.succeed("systemctl stop hotspare-replicate@data")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync     alpha$'")
+writer = alpha.get_unit_property("writer.service", "InvocationID")
 
-with subtest("the new file is everywhere, and nothing moves; the copy begins where the role is"):
+with subtest("a standby with only its first replica is not eligible"):
     for node in (alpha, beta, witness):
         node.copy_text(FILE, text)
     alpha.succeed("truncate -s 64M /var/lib/log.img; hotspare-replicate create log --first")
-    for node in (witness, alpha):
+    for node in (witness, alpha, beta):
         node.succeed("hotspare apply")
-    alpha.succeed("systemctl start hotspare-replicate@log")
-    alpha.require_unit_state("writer.service")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'hotspare volume status log;'")
+    t.assertIn("beta is not eligible", beta.fail("hotspare switchover 2>&1"))
     wait_writes(alpha)
 
-with subtest("the other node cannot come back with its first copy alone"):
-    beta.succeed("hotspare apply; systemctl start hotspare-replicate@data")
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.copies[] | select(.node == \"beta\" and .joined)'", timeout=60)
-    alpha.succeed("(hotspare status -v || true) | grep 'in sync     alpha$'")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'hotspare volume status log;'")
-
-with subtest("the role begins anew with both: an outage as long as the service's own start"):
-    before = wait_writes(alpha)
-    alpha.succeed("systemctl start cluster-standby.target")
-    alpha.wait_until_succeeds("systemctl is-active hotspare-volume@log.service")
-    alpha.wait_for_unit("cluster-up.service")
-    nothing_is_lost(alpha, before)
-
-with subtest("with both copies the other node is a candidate again, and leads with both"):
+with subtest("with both replicas it is eligible again, and takes both over"):
     beta.succeed("truncate -s 64M /var/lib/log.img; hotspare-replicate create log; systemctl reset-failed hotspare-replicate@log; systemctl start hotspare-replicate@log")
+    alpha.wait_for_unit("hotspare-volume@log.service")
     for volume in ("data", "log"):
         wait_equal(alpha, beta, volume=volume)
+    t.assertEqual(alpha.get_unit_property("writer.service", "InvocationID"), writer)
     before = wait_writes(alpha)
     alpha.crash()
     beta.wait_for_unit("cluster-up.service")

@@ -1,6 +1,7 @@
 # A freeze restarts nothing if it outlasts the watchdogs or a node is missing, and a backup does not fill the disk.
 # lab-config: volume "data" { backing "/var/lib/hotspare-volumes/data.img"; frontend "socket"; }; unit "writer.service"
 # lab-slow: yes
+# lab-unhealthy: failover is paused
 from fixtures.frozen_disks import assert_writes_wait, frozen, start_writer
 from fixtures.hiccups import protected
 from volumes import acknowledged, nothing_is_lost, wait_writes

@@ -22,20 +22,18 @@ with subtest("nothing is forced that goes on by itself, and nobody is lost witho
     refused(alpha, f"runuser -u nobody -- hotspare force --lost beta {REASON}", 77, "only root")
     refused(alpha, "hotspare force --back beta", 64, "has not been declared lost")
 
-with subtest("two of three are gone: the survivor lets go, and nothing moves by itself"):
+with subtest("two of three are gone: the survivor suspends its group, and nothing moves by itself"):
     beta.crash()
     witness.crash()
-    alpha.wait_for_unit("cluster-standby.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 1 of 3 voters answer'")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF  alpha reaches 1 of 3 voters.*suspended'")
     alpha.wait_until_succeeds("! (hotspare status -v || true) | grep '(quorum)'")
     refused(alpha, f"hotspare force --lost beta {REASON}", 1, "declare all lost nodes at once (--lost beta --lost witness)")
 
 with subtest("by an operator's word it goes on, in an epoch above all that the others may have seen"):
     said = alpha.succeed(f"hotspare force --lost beta --lost witness {REASON}")
     assert "Never start these nodes with their old disks" in said
-    alpha.wait_for_unit("cluster-primary.target")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'epoch 42949672'")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
-    alpha.succeed("(hotspare status -v || true) | grep 'epoch 42949672'")
     # Not by the vote of an arbiter that has not heard of it yet, and would not wait for leases that the lost have granted.
     told = alpha.succeed("journalctl -o cat --no-pager -u hotspare-arbiter").splitlines()
     t.assertIn("voting in lab", told[told.index("default: recorded alpha as lease holder in epoch 1") :])

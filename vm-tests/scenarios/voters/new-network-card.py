@@ -2,6 +2,7 @@
 # lab-config: outage-budget "12s"
 # lab-spares: gamma
 # lab-slow: yes
+# lab-unhealthy: a copy of the witness runs
 from nspawn import sh
 
 

@@ -2,6 +2,7 @@
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; outage-budget "16s"
 # lab-slow: yes
+# lab-unhealthy: alpha's voter is stopped
 import json
 
 from packages import logins
