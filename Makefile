@@ -135,7 +135,9 @@ checktools demotools unittools labtools nixtools prooftools vmtools:
 install: ## Install: DESTDIR=... COMPONENTS="core monitor fence volumes databases scripts cockpit"
 	@[ -n "$(DESTDIR)" ] || [ $(abspath $(PREFIX)) = /usr ] || grep -qsF $(abspath $(PREFIX))/bin $(or $(CARGO_TARGET_DIR),target)/release/hotspare-generator || \
 		{ echo "cannot install in $(PREFIX): the generated units would not find the programs there; omit PREFIX" >&2; exit 64; }
+	@DESTDIR=$(DESTDIR) packaging/check-upgrade.sh
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") packaging/install.sh
+	@[ -n "$(DESTDIR)" ] || [ ! -d /run/systemd/system ] || $(PREFIX)/bin/hotspare migrate-state
 uninstall: ## Remove installed files, but keep configuration and state
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/uninstall.sh
 deb: build ## Build Debian packages in target/deb

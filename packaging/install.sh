@@ -19,7 +19,7 @@ for component in $components; do
     *) echo "unknown component $component (choose from: core monitor fence volumes databases scripts cockpit)" >&2 && exit 64 ;;
     esac
     case $component in
-    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-backstop.service hotspare-leased.service hotspare-control.service hotspare-converge.service hotspare-doctor.* hotspare-drill.* hotspare-footprint.service hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-disk@.service hotspare-quorum-warning.service hotspare-recover.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
+    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-backstop.service hotspare-leased.service hotspare-control.service hotspare-converge.service hotspare-doctor.* hotspare-drill.* hotspare-footprint.service hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-migrate.service hotspare-quorum-disk@.service hotspare-quorum-warning.service hotspare-recover.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
     monitor) units="hotspare-heartbeat.service hotspare-heartbeat-disk.service" ;;
     fence) units="hotspare-fence@.* hotspare-fence-test.* hotspare-pill.*" ;;
     volumes) units="hotspare-replicate@.service hotspare-verify@.* hotspare-volume-end@.service" ;;
@@ -60,6 +60,8 @@ for component in $components; do
         # Only Debian-style systems have dpkg and needrestart.
         [ "$prefix" != /usr ] || install -D -m 644 packaging/dpkg.cfg "$dest/etc/dpkg/dpkg.cfg.d/hotspare"
         [ "$prefix" != /usr ] || install -D -m 644 packaging/needrestart.conf "$dest/etc/needrestart/conf.d/hotspare.conf"
+        install -d -m 755 "$lib/systemd/system/sysinit.target.wants"
+        ln -sf ../hotspare-migrate.service "$lib/systemd/system/sysinit.target.wants/"
         install -D -m 644 units/sysusers.d/hotspare.conf "$lib/sysusers.d/hotspare.conf"
         install -D -m 644 -t "$lib/sysctl.d" units/sysctl.d/10-hotspare.conf
         install -D -m 644 units/dbus-1/system.d/org.hotspare.conf "$dest$prefix/share/dbus-1/system.d/org.hotspare.conf"
@@ -68,11 +70,11 @@ for component in $components; do
         for file in units/dbus-1/interfaces/*.xml; do
             install -D -m 644 "$file" "$dest$prefix/share/dbus-1/interfaces/$(basename "$file")"
         done
-        install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md SECURITY.md UPGRADING.md
+        install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md SECURITY.md CHANGELOG.md
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/guides" docs/guides/*.md
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/internals" docs/internals/*.md
         # The two pages from the top of the source tree are now beside the others.
-        find "$dest$prefix/share/doc/hotspare" -name '*.md' -exec sed -i -E 's,\]\(docs/,](,g; s,\.\./(SECURITY|UPGRADING)\.md,\1.md,g' {} +
+        find "$dest$prefix/share/doc/hotspare" -name '*.md' -exec sed -i -E 's,\]\(docs/,](,g; s,\.\./(SECURITY|CHANGELOG)\.md,\1.md,g' {} +
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/images" docs/images/*.svg
         install -D -m 644 units/catalog/hotspare.catalog "$lib/systemd/catalog/hotspare.catalog"
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" integrations/prometheus/*

@@ -18,5 +18,5 @@ for program in hotspare hotspare-arbiter hotspare-database hotspare-fence hotspa
     : >"$from/$program"
 done
 FROM=$from PREFIX=$prefix DESTDIR=$tree/made sh packaging/install.sh
-(cd "$tree/made" && find . -type f) | while read -r file; do rm -f "$dest/${file#./}"; done
+(cd "$tree/made" && find . ! -type d) | while read -r file; do rm -f "$dest/${file#./}"; done
 [ -n "$dest" ] || printf '%s\n' "Uninstalled. /etc/hotspare and /var/lib/hotspare* were kept. Now run:" "  systemctl daemon-reload"

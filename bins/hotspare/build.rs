@@ -13,7 +13,7 @@ const EMBEDDED: [&str; 7] = [
     "docs",
     "kdl-examples",
     "SECURITY.md",
-    "UPGRADING.md",
+    "CHANGELOG.md",
 ];
 
 fn main() -> Result<()> {

@@ -49,7 +49,7 @@ Breaks: $breaks
     doc=$tree/usr/share/doc/$name
     mkdir -p "$doc"
     { cat LICENSE-MIT; printf '\nAlternatively, you may use it under the terms in /usr/share/common-licenses/Apache-2.0.\n'; } >"$doc/copyright"
-    printf '%s (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source tree.\n\n -- %s  %s\n' \
+    printf '%s (%s) unstable; urgency=medium\n\n  * See /usr/share/doc/hotspare/CHANGELOG.md.\n\n -- %s  %s\n' \
         "$name" "$version" "$maintainer" "$(date -R -d "@${SOURCE_DATE_EPOCH:-$(date +%s)}")" | gzip -9n >"$doc/changelog.gz"
     overrides=packaging/deb/$component.lintian-overrides
     [ ! -e "$overrides" ] || install -D -m 644 "$overrides" "$tree/usr/share/lintian/overrides/$name"
@@ -71,6 +71,8 @@ ${more}Description: $what
  This package contains the component "$component".
 END
     [ $component != core ] || find "$tree/etc" -type f -printf '/etc/%P\n' | sort >"$tree/DEBIAN/conffiles"
+    # dpkg goes on with the other packages after one has refused, so each needs the check.
+    install -m 755 packaging/check-upgrade.sh "$tree/DEBIAN/preinst"
     for script in postinst prerm postrm; do
         [ ! -e "packaging/deb/$component.$script" ] || install -m 755 "packaging/deb/$component.$script" "$tree/DEBIAN/$script"
     done

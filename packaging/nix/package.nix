@@ -21,10 +21,10 @@ rustPlatform.buildRustPackage {
   src = lib.fileset.toSource {
     root = ../..;
     fileset = lib.fileset.unions [
+      ../../CHANGELOG.md
       ../../Cargo.toml
       ../../Cargo.lock
       ../../SECURITY.md
-      ../../UPGRADING.md
       ../../bins
       ../../crates
       ../../docs
@@ -82,8 +82,8 @@ rustPlatform.buildRustPackage {
     FROM=built PREFIX=$out DESTDIR= sh packaging/install.sh
     install -D -m 755 -t $lab/bin target/*/release/examples/{${lib.concatStringsSep "," labTools}}
     install -D -m 755 -t $arbiter/bin built/hotspare built/hotspare-arbiter built/hotspare-health
-    install -D -m 644 -t $arbiter/lib/systemd/system units/system/hotspare-{arbiter,health,keep,quorum-warning}.service units/system/hotspare.slice
-    substituteInPlace $arbiter/lib/systemd/system/hotspare-{arbiter,health,keep,quorum-warning}.service --replace-fail @BINDIR@ $arbiter/bin
+    install -D -m 644 -t $arbiter/lib/systemd/system units/system/hotspare-{arbiter,health,keep,migrate,quorum-warning}.service units/system/hotspare.slice
+    substituteInPlace $arbiter/lib/systemd/system/hotspare-{arbiter,health,keep,migrate,quorum-warning}.service --replace-fail @BINDIR@ $arbiter/bin
   '';
 
   meta = {

@@ -47,7 +47,7 @@ NODES = ["alpha", "beta", "witness", "client"]
 VIP4, VIP6 = "192.0.2.100", "2001:db8:1::100"
 PROGRAMS = "hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-footprint hotspare-gate hotspare-generator hotspare-health hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
 LAB_PROGRAMS = ("lab-blocks", "lab-client", "lab-history", "lab-register", "lab-volume", "lab-witness")
-INSTALLED_SOURCES = ("docs", "integrations", "kdl-examples", "packaging", "units", "SECURITY.md", "UPGRADING.md")  # read by install.sh
+INSTALLED_SOURCES = ("docs", "integrations", "kdl-examples", "packaging", "units", "SECURITY.md", "CHANGELOG.md")  # read by install.sh
 
 CONFIG = """cluster "lab"
 node "alpha" key="{alpha}" {{ link "192.0.2.1"; link "198.51.100.1"; }}

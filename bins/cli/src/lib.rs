@@ -172,6 +172,7 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         } => timeline::show(&group, epoch, json, html.as_deref()),
         Command::WhatIf { event } => what_if::what_if(&event),
         Command::Reconcile { remove } => hotspare_unit_jobs::reconcile::run(remove),
+        Command::MigrateState { reload } => hotspare_unit_jobs::migrate::run(reload),
         Command::ControlBus => hotspare_unit_jobs::control_bus::serve(),
         Command::ReadDisk { path, bytes } => {
             hotspare_checks::start::print_head(&path, bytes as usize)

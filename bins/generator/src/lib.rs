@@ -121,7 +121,6 @@ fn generate(args: &Args) -> Result<Exit> {
     if let Some((config, me)) = node {
         files.extend(node::fence_drop_ins(config, me));
         files.extend(node::disk_heartbeat_drop_ins(config, me));
-        files.extend(former::render(config, me));
         for group in config.groups_of(me).filter(|_| config.is_address_pair()) {
             files.extend(takeover::render(&group.on(me)));
         }

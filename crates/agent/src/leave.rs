@@ -28,9 +28,6 @@ pub fn leave(keep: &[String]) -> Result {
         .as_ref()
         .and_then(|config| identity::this_node(config, None).ok());
     retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
-    if let Some((config, me)) = config.as_ref().zip(me) {
-        retire::convert_old_blocks(config, &me.name)?;
-    }
     retire::disable_units(&retired)?;
 
     retire::release_mount_points(&[&kept[..], &retired].concat())?;
@@ -127,7 +124,7 @@ fn stop_daemons() -> Result {
 fn forget(config: Option<&Config>) -> Result {
     let mut files = active_config::last_good_paths(Path::new(PATH));
     files.extend(active::previous_path(Path::new(PATH)));
-    files.extend([PATH, paths::LOCAL_DATA, paths::MEMBERS, paths::RECOVERY].map(Into::into));
+    files.extend([PATH, paths::MEMBERS, paths::RECOVERY].map(Into::into));
     for group in config.iter().flat_map(|config| &config.groups) {
         files.extend(hotspare_ipc::health::start_check_files(&group.name));
         files.extend(hotspare_footprint::state_files(group));

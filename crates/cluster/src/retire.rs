@@ -8,17 +8,13 @@ use hotspare_daemon::shell_quote;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::mount_point;
 use hotspare_node::units::is_running;
-use hotspare_os::paths::GATED_UNITS;
 use hotspare_os::prelude::*;
+use hotspare_os::systemctl;
 use hotspare_os::unit_block::{self, DIRECTORY};
-use hotspare_os::{files, systemctl};
 use hotspare_units::membership::{self, MemberKind};
 use hotspare_units::{former, held_back, mounts};
 use std::collections::BTreeMap;
 use std::path::Path;
-
-/// Where releases up to 0.4.0 wrote the drop-in.
-const OLD_DIRECTORY: &str = "/etc/systemd/system";
 
 /// Marks the drop-in of an implicit member that is not essential.
 fn member_note(group: &str) -> String {
@@ -44,23 +40,6 @@ fn units_of(groups: &[&Group]) -> BTreeMap<String, String> {
         }
     }
     units
-}
-
-/// Converts the files with which older releases blocked units. Returns whether systemd must reload.
-pub fn convert_old_blocks(config: &Config, me: &str) -> Result<bool> {
-    let mut units = former::restricted(Path::new(GATED_UNITS), config, me);
-    units.extend(unit_block::units(OLD_DIRECTORY));
-
-    let mut has_changed = false;
-    for unit in &units {
-        has_changed |= unit_block::write(unit, "")?;
-        if !unit_block::path(DIRECTORY, unit).exists() {
-            return Ok(has_changed);
-        }
-        let _ = files::remove(unit_block::path(OLD_DIRECTORY, unit));
-    }
-    let _ = std::fs::remove_dir_all(GATED_UNITS);
-    Ok(has_changed)
 }
 
 /// Gives their drop-ins to the units that the next reload will gate, which saves [`record_units`] a second one.

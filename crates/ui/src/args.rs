@@ -358,6 +358,13 @@ pub enum Command {
         #[arg(long)]
         remove: bool,
     },
+    /// Convert this node's state after an upgrade (hotspare-migrate.service).
+    #[command(hide = true)]
+    MigrateState {
+        /// Reload systemd afterwards.
+        #[arg(long)]
+        reload: bool,
+    },
     /// Show values derived from the configuration.
     Explain {
         #[command(subcommand)]

@@ -6,7 +6,7 @@ use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, active_config, identity, journal, message_id, permissions};
 use hotspare_node::active::previous_path;
 use hotspare_node::node::unknown_node_message;
-use hotspare_os::{atomic_file, paths, prelude::*};
+use hotspare_os::{atomic_file, prelude::*};
 use std::fs::{Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
@@ -52,8 +52,6 @@ fn save_last_good(file: &Path) -> Result<Exit> {
         if hotspare_config::digest(&text) == found.config.digest {
             if file == Path::new(PATH) {
                 save_previous(file, &text, &metadata);
-                // After a downgrade, 0.4.0 would report its outdated record.
-                let _ = std::fs::remove_file(paths::LOCAL_DATA);
             }
             write_copies(&text, &metadata, &active_config::last_good_paths(file))?;
         }

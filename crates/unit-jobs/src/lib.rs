@@ -3,4 +3,5 @@
 pub mod control_bus;
 pub mod hostname;
 pub mod keep;
+pub mod migrate;
 pub mod reconcile;

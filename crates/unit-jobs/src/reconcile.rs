@@ -37,7 +37,7 @@ pub fn run(remove: bool) -> Result<Exit> {
     let groups: Vec<&Group> = groups.iter().collect();
 
     if remove {
-        return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
+        return prepare_removal(&groups);
     }
     if !groups.is_empty() {
         let _ = systemctl::run("start --no-block", "hotspare-converge.service");
@@ -62,8 +62,7 @@ fn clear_stale_repair(group: &str, me: &str) {
     }
 }
 
-fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit> {
-    retire::convert_old_blocks(config, me)?;
+fn prepare_removal(groups: &[&Group]) -> Result<Exit> {
     retire::disable_units(groups)?;
     retire::release_mount_points(groups)?;
     nftables::repair();
@@ -71,14 +70,10 @@ fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit>
 }
 
 fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit> {
-    let is_active = is_active(config);
-    let mut has_changed = retire::convert_old_blocks(config, &me.name)?;
-    has_changed |= is_active && retire::record_units(config, &me.name, groups)?;
-    if has_changed {
-        systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
-    }
-
-    if is_active {
+    if is_active(config) {
+        if retire::record_units(config, &me.name, groups)? {
+            systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
+        }
         let loaded = gate_members(config, &me.name, groups)?;
         protect_mount_points(&loaded, groups)?;
         check_new_disks(&loaded, groups)?;
@@ -201,7 +196,7 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
             .chain(replica)
             .collect();
         let mut found = escapes(&loaded, group, members);
-        result = result.and(block_new_escapes(&group.name, &found));
+        result = result.and(block_escapes(&group.name, &found));
         for unit in group
             .units
             .iter()
@@ -243,23 +238,10 @@ fn escapes(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<String
     report.texts(Grade::Bad)
 }
 
-/// Makes this node ineligible while work would escape the gate. What an earlier release ran with stays a warning.
-fn block_new_escapes(group: &str, found: &[String]) -> Result {
-    let record = Path::new(paths::GATE_STATE).join(format!("{group}.tolerated"));
-    let before: Option<Vec<String>> = files::read_json(&record).ok();
-    let is_old = |problem: &String| match &before {
-        Some(before) => before.contains(problem),
-        None => hotspare_ipc::strays::has_had_primary(group),
-    };
-    let (old, new): (Vec<_>, Vec<_>) = found.iter().cloned().partition(is_old);
-    if before.as_ref() != Some(&old)
-        && let Err(failure) = files::write_json(&record, &old, 0o644)
-    {
-        say_error!("{failure}");
-    }
-
+/// Makes this node ineligible while work would escape the gate.
+fn block_escapes(group: &str, found: &[String]) -> Result {
     let marker = gate_files::file(group, "escapes");
-    match new.first() {
+    match found.first() {
         Some(problem) => files::write(marker, problem, 0o644),
         None => files::remove(&marker).writing(&marker),
     }

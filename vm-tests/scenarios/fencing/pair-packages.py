@@ -15,12 +15,12 @@ with Power(alpha, beta) as power:
         node.start()
         power.trust(node)
     alpha.wait_for_unit("cluster-up.service", timeout=60)
-    install(beta, build("0.6.1"))
-    beta.copy_from_host(str(next(build("0.6.0").glob("hotspare_*.deb"))), "/root/old.deb")
+    install(beta, build("1.1"))
+    beta.copy_from_host(str(next(build("1.0").glob("hotspare_*.deb"))), "/root/old.deb")
 
     t.assertIn("hotspare dissolve", beta.fail("apt-get purge -y hotspare 2>&1"))
-    t.assertIn("UPGRADING.md", beta.fail(DOWNGRADE))
-    beta.succeed(f"HOTSPARE_DOWNGRADE=checked {DOWNGRADE}", "systemctl is-active hotspare-arbiter")
+    t.assertIn("cannot downgrade", beta.fail(DOWNGRADE))
+    beta.succeed("systemctl is-active hotspare-arbiter")
 
     with subtest("a stopped node is free, and apt works without the hook"):
         alpha.crash()

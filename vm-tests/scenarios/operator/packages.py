@@ -116,21 +116,21 @@ with subtest("the same cluster again, from a copy of its file"):
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who")
     beta.succeed(f"grep hold-down {FILE}")
 
-with subtest("a downgrade hands over and disables the units, unless the older release has checked the configuration"):
-    DOWNGRADE = "DEBIAN_FRONTEND=noninteractive apt-get install -y --allow-downgrades /root/old.deb 2>&1"
+with subtest("apt refuses a downgrade, and with dpkg the node hands over and disables the units"):
     alpha.wait_until_succeeds("hotspare status")
     primary, standby = (alpha, beta) if client.succeed("curl -sf http://vip/who").strip() == "alpha" else (beta, alpha)
-    for node in (witness, primary, standby):
+    for node in (witness, primary):
         node.copy_from_host(str(next(old.glob("hotspare_*.deb"))), "/root/old.deb")
-    for node in (witness, standby):
-        node.succeed(f"dpkg-deb -x /root/old.deb /root/hotspare-older && /root/hotspare-older/usr/bin/hotspare check {FILE}")
-        t.assertNotIn("as for a removal", node.succeed(f"HOTSPARE_DOWNGRADE=checked {DOWNGRADE}", timeout=120))
-        primary.wait_until_succeeds("hotspare status")
-    standby.succeed("systemctl is-enabled nginx")
-    t.assertIn("as for a removal", primary.succeed(DOWNGRADE, timeout=120))
+        t.assertIn("cannot downgrade", node.fail("apt-get install -y --allow-downgrades /root/old.deb 2>&1"))
+        node.succeed("dpkg-query -W hotspare | grep 0.1.1")
+    primary.succeed("hotspare status", "systemctl is-enabled nginx")
+    t.assertIn("as for a removal", primary.succeed("dpkg -i /root/old.deb 2>&1", timeout=120))
     primary.fail("systemctl is-enabled nginx")
     client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {standby.name}")
+    install(primary, new)
+    primary.succeed("systemctl start hotspare.target")
     standby.wait_until_succeeds("hotspare status")
+    standby.succeed("hotspare dissolve", timeout=120)
 
 with subtest("the core package is not upgraded without the installed components"):
     both = "hotspare_*.deb ./hotspare-scripts_*.deb"

@@ -1,9 +1,6 @@
 # A pinned primary keeps running while it is isolated, and only a resume or a takeover lets another node replace it.
 # lab-slow: yes
-from cluster import REPO
 from manual_pair import TAKEOVER, epoch, wait_for_status
-
-APT_HOOK = "echo 'hotspare 0.7.0 {} /root/hotspare.deb' | HOTSPARE_DOWNGRADE=checked sh /root/apt-hook 2>&1"
 
 
 def isolate(node):
@@ -35,17 +32,11 @@ with subtest("a promise outlasts a reboot and a resume"):
     beta.fail("hotspare switchover --to beta")
     beta.fail("systemctl is-active nginx.service")
 
-with subtest("apt may upgrade a node with a promise, but not downgrade it"):
-    beta.copy_from_host(str(REPO / "packaging/deb/apt-hook"), "/root/apt-hook")
-    beta.succeed(APT_HOOK.format("< 0.8.0"))
-    t.assertIn("hotspare resume", beta.fail(APT_HOOK.format("> 0.3.0")))
-
 with subtest("the pin ends when the primary is back"):
     reconnect(alpha)
     for node in (alpha, beta):
         wait_for_status(node, "^OK .*runs on alpha")
     t.assertEqual((alpha.get_unit_property("nginx.service", "MainPID"), epoch(alpha)), (pid, 1))
-    beta.wait_until_succeeds(APT_HOOK.format("> 0.3.0"))
 
 with subtest("a pinned primary restarts a failed service, and warns of a reboot"):
     alpha.succeed("hotspare pause --pin")

@@ -14,6 +14,8 @@ pub type EmbeddedFiles = &'static [(&'static str, &'static [u8])];
 
 /// Hands over the groups, removes the files, and lists the units that it disables.
 const UNINSTALL: &str = "packaging/uninstall.sh";
+/// Refuses an unsafe upgrade, and prints why.
+const CHECK: &str = "packaging/check-upgrade.sh";
 /// The components that have a post-installation script.
 const POSTINST_COMPONENTS: [&str; 4] = ["core", "monitor", "volumes", "databases"];
 /// Runs the script in `$0` without Debian's wrappers of systemctl, which are missing elsewhere or require dpkg.
@@ -38,16 +40,13 @@ pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit> {
                     ~/.cargo/bin/hotspare install"
         );
     }
-    let replaced = process::output("/usr/bin/hotspare", &["--version"]).unwrap_or_default();
-    let replaced = replaced.split_whitespace().nth(1).unwrap_or_default();
+    source.run_script(CHECK, from, &[])?;
     source.run_script("packaging/install.sh", from, &[])?;
     if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
         for part in POSTINST_COMPONENTS {
             let script = format!("packaging/deb/{part}.postinst");
-            source.run_script(&script, from, &["configure", replaced])?;
+            source.run_script(&script, from, &["configure", ""])?;
         }
-        // The script enables it only at first, but the replaced files may be from `make install`.
-        cmd!("systemctl", "enable", "hotspare.target").run()?;
     }
 
     say!("installed\nOnce every node has hotspare, create the cluster with `hotspare setup`.");
@@ -72,10 +71,13 @@ impl UnpackedFiles {
     }
 
     fn run_script(&self, path: &str, from: &Path, arguments: &[&str]) -> Result {
+        // The scripts mean the installed `hotspare`, and not the one that cargo has built.
+        let search_path = format!("/usr/bin:{}", std::env::var("PATH").unwrap_or_default());
         let status = cmd!("sh", "-c", WITHOUT_DPKG, path)
             .args(arguments)
             .current_dir(&self.0)
             .env("FROM", from)
+            .env("PATH", search_path)
             .stdout(if path == UNINSTALL {
                 Stdio::inherit()
             } else {
@@ -83,6 +85,11 @@ impl UnpackedFiles {
             })
             .status()
             .cannot(Exit::Unavailable, "run", "sh")?;
+        ensure!(
+            status.success() || path != CHECK,
+            No,
+            "nothing was installed"
+        );
         ensure!(
             status.success(),
             CantCreate,
