@@ -1,9 +1,9 @@
-# An idle primary takes at most 0.7 of 0.4.0's CPU time, and no node more memory. 100 groups take at most five times the CPU time
+# An idle node costs at most a tenth more than with the latest release. 100 groups take at most five times the CPU time
 # and three times the packets of one.
 # TIME (20 s) sets the duration of each measurement.
 # lab-config: outage-budget "6s"
 # lab-spares: old-alpha old-beta old-witness
-# lab-release: 0.4.0
+# lab-release: 0.7.0
 import os
 import re
 import time
@@ -16,7 +16,7 @@ from cluster import NGINX, Cluster
 from nspawn import Nspawn, sh
 from releases import commit_of
 
-RELEASE = "0.4.0"
+RELEASE = "0.7.0"
 SECONDS = int(os.environ.get("TIME") or 20)
 GROUPS = 100
 OLD_HOSTS = {"1": "5", "2": "6", "4": "7", "100": "101"}
@@ -30,6 +30,7 @@ class Cost(NamedTuple):
 
 def configure_twin(node: Nspawn, twin: Nspawn) -> str:
     """Gives `twin` the release and the services of `node`. Returns its public key."""
+    first.remove_files(twin, first.current(twin))
     first.replace_files(twin, first.made(commit_of(RELEASE)))
     wants = node.root / "etc/systemd/system/multi-user.target.wants"
     Cluster.enable(twin, *(unit.name for unit in wants.iterdir() if unit.name.startswith(("hotspare", "nginx"))))
@@ -99,7 +100,7 @@ text = re.sub(r'([.:])(1|2|4|100)(?=["/])', lambda match: match[1] + OLD_HOSTS[m
 for node, twin in pairs.values():
     text = re.sub(f'node "{node.name}" key="[^"]*"', f'node "{node.name}" key="{configure_twin(node, twin)}"', text)
 for _, twin in pairs.values():
-    (twin.root / "etc/hotspare/cluster.kdl").write_text(re.sub('"(alpha|beta|witness)"', r'"old-\1"', text))
+    (twin.root / "etc/hotspare/cluster.kdl").write_text('defaults "0.7"\n' + re.sub('"(alpha|beta|witness)"', r'"old-\1"', text))
 start_all()
 for node in pairs["primary"]:
     node.wait_for_unit("cluster-up.service", timeout=120)
@@ -109,8 +110,8 @@ add_groups()
 many = measure(f"{GROUPS} groups", [alpha, beta, witness])
 
 ratios = [
-    (f"CPU time of the primary, to {RELEASE}", one[alpha].cpu / one[by_name["old-alpha"]].cpu, 0.7),
-    *((f"memory of the {role}, to {RELEASE}", one[node].memory / one[twin].memory, 1) for role, (node, twin) in pairs.items()),
+    (f"CPU time of the primary, to {RELEASE}", one[alpha].cpu / one[by_name["old-alpha"]].cpu, 1.1),
+    *((f"memory of the {role}, to {RELEASE}", one[node].memory / one[twin].memory, 1.1) for role, (node, twin) in pairs.items()),
     (f"CPU time of {GROUPS} groups, to one", many[alpha].cpu / one[alpha].cpu, 5),
     (f"packets of {GROUPS} groups, to one", many[alpha].packets / one[alpha].packets, 3),
 ]

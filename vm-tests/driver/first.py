@@ -1,9 +1,8 @@
-"""A release, by default the first, built once from its commit, and installed by hand as its README said."""
+"""A release, built once from its commit."""
 
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -11,15 +10,14 @@ from pathlib import Path
 from cluster import LAB, REPO
 from machine import Log, MachineError
 
-COMMIT = "8fb6170"
 PROGRAMS = "hotspare hotspare-arbiter hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
 
 
-def made(commit: str = COMMIT) -> Path:
+def made(commit: str) -> Path:
     return LAB / f"release-{commit}"
 
 
-def build(log: Log, commit: str = COMMIT) -> None:
+def build(log: Log, commit: str) -> None:
     """What `make build && make install` made of it. Needs the history of this repository, and some minutes."""
     if made(commit).exists():
         return
@@ -37,10 +35,6 @@ def build(log: Log, commit: str = COMMIT) -> None:
         subprocess.run(["cargo", "build", "--release", "--quiet", *bins], cwd=source, env=environment, check=True)
         subprocess.run(["sh", script], cwd=source, env=environment, check=True)
         fresh.rename(made(commit))
-
-
-def install(node) -> None:
-    shutil.copytree(made(), node.root, symlinks=True, dirs_exist_ok=True)
 
 
 def current(node) -> Path:

@@ -22,7 +22,7 @@ class Requirements:
     layers: set[str] = field(default_factory=set)
     stock_suites: set[str] = field(default_factory=set)
     virtual_machines: set[tuple[str, str]] = field(default_factory=set)  # the kernel and the added packages
-    releases: set[str] = field(default_factory=set)  # versions, or the commit of the first release
+    releases: set[str] = field(default_factory=set)
     witnesses: set[str] = field(default_factory=set)  # the architectures of static witnesses
     nix: bool = False
 
@@ -44,7 +44,7 @@ def prepare_machines(log: Log, required: Requirements) -> Path:
     for names in sorted(required.layers):
         layers.with_packages(log, tree, names.split())
     for release in sorted(required.releases):
-        first.build(log, release if release == first.COMMIT else commit_of(release))
+        first.build(log, commit_of(release))
     return tree
 
 

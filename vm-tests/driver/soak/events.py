@@ -86,7 +86,6 @@ class Events:
         assert self.site.release, "the cluster already runs the version under test"
         self.site.allowed.delay(REPLICATED, bounds.LOST_REPLICA)
         for node in sorted(self.rng.sample(self.site.nodes, 3), key=lambda it: it in self.site.holders("store")):
-            node.succeed("systemctl reset-failed")  # that release leaves a failed gate after a lost lease
             self.site.release.upgrade(node)
             self.site.await_service()
 

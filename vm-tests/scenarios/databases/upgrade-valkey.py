@@ -1,13 +1,13 @@
-# A cluster with a pinned Valkey primary is upgraded from 0.4.0 node by node. The pin holds, either version follows the other, and no confirmed write is lost.
+# A cluster with a pinned Valkey primary is upgraded from the latest release node by node. The pin holds, either version follows the other, and no confirmed write is lost.
 # lab-packages: valkey-server openssh-server
-# lab-release: 0.4.0
+# lab-release: 0.7.0
 # lab-slow: yes
 from manual_pair import epoch, wait_for_status
 from databases.replicated_valkey import Valkey
 from fixtures.upgrade import RollingUpgrade
 
 KEY = "cat /etc/hotspare/node.key"
-cluster = RollingUpgrade(globals().get("RELEASE", "0.4.0"), alpha, beta, witness)
+cluster = RollingUpgrade("0.7.0", alpha, beta, witness)
 db = Valkey([alpha, beta, witness], client)
 
 
@@ -22,8 +22,6 @@ def wait_for_json(node, condition):
 with subtest("the release sets up replication and pins the primary"):
     db.create(alpha)
     db.set_up("--outage-budget 6s", 'hold-down "1s"; boot-grace "2s"')
-    for node in db.candidates:
-        node.succeed("systemctl enable --now hotspare-footprint hotspare-health")
     db.expect_protected(alpha)
     t.assertIn("default is pinned to alpha", beta.succeed("hotspare pause --pin"))
     before = lease_term()

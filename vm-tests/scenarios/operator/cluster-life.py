@@ -1,15 +1,10 @@
-# A sudo user sets up a cluster with a witness beyond NAT, upgrades it from 0.2.0, repairs a missed push, rolls back, rotates keys, moves the vote and grows to five voters; the client sees no outage.
+# A sudo user sets up a cluster with a witness beyond NAT, repairs a missed push, rolls back, rotates keys, moves the vote and grows to five voters; the client sees no outage.
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-spares: cloud delta echo
-# lab-release: 0.2.0
 # lab-slow: yes
-import first
 from fixtures.administrator import FILE, as_admin, edit, start_site
-from cluster import REPO
-from releases import commit_of
 from fixtures.watcher import start_watching, stop_watching
 
-RELEASE = "0.2.0"
 nodes = [alpha, beta, witness]
 
 
@@ -32,35 +27,11 @@ start_site((alpha, beta), client, (witness, cloud, delta, echo), "Host witness\n
 with subtest("setup with a witness beyond NAT"):
     alpha.succeed(as_admin("hotspare setup alpha beta witness --address 192.0.2.100/24 --unit nginx.service"), timeout=180)
     edit(alpha, 'outage-budget "8s"')
-    alpha.succeed(f"sed -i -E '/^defaults /d' {FILE}")  # the older release cannot parse it
     admin("push")
-
-with subtest(f"both candidates run {RELEASE}, which cannot set up this network but works with a newer witness"):
-    for node in (beta, alpha):
-        node.shutdown()
-    for node in (alpha, beta):
-        first.replace_files(node, first.made(commit_of(RELEASE)))
-        node.start()
-    for node in (alpha, beta):
-        t.assertIn("unrecognized subcommand", node.fail("hotspare voters"))
-        node.wait_for_unit("ssh.service")
     beta.wait_until_succeeds("hotspare switchover --to beta", 60)
     client.wait_until_succeeds("curl -sf -m 1 http://vip/who | grep -x beta")
     epoch = beta.succeed("(hotspare status --json || true) | jq -e .groups[0].epoch")
     start_watching(client)
-
-with subtest("the voters cannot change until every node is upgraded"):
-    for node in (alpha, beta):
-        if node is beta:
-            refusal = alpha.fail(as_admin("sudo -A hotspare voters alpha beta rented"))
-            t.assertIn("beta runs an earlier release", refusal)
-            cloud.fail("test -e /etc/hotspare")
-        first.replace_files(node, first.current(node))
-        for package in ("core", "monitor"):
-            node.copy_from_host(str(REPO / f"packaging/deb/{package}.postinst"), "/root/postinst")
-            node.succeed("sh /root/postinst configure 0.1.0")
-        wait_for_votes("alpha", "beta", "witness")
-    admin("push")
 
 with subtest("a node misses a push and catches up"):
     beta.succeed("systemctl stop ssh")

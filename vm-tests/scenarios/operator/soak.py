@@ -1,7 +1,7 @@
 # One cluster lives through EVENTS random everyday events from SEED, and none may end in a surprise.
 # lab-packages: openssh-server rsync xfsprogs libnbd-bin fuse3 postgresql-17
 # lab-spares: cloud
-# lab-release: 0.5.0
+# lab-release: 0.7.0
 # lab-slow: yes
 import itertools
 import os
@@ -15,7 +15,7 @@ SEED = int(os.environ.get("SEED") or 1)
 EVENTS = int(os.environ.get("EVENTS") or 10)
 
 log.info(f"seed {SEED}")
-site = Site([alpha, beta, witness], cloud, client, release="0.5.0")
+site = Site([alpha, beta, witness], cloud, client, release="0.7.0")
 try:
     surprises = play(Oracle(site), itertools.islice(Events(site, SEED).deal(), EVENTS), log)
 finally:

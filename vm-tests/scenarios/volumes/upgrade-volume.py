@@ -1,59 +1,73 @@
-# A cluster with a volume is upgraded from 0.4.0 node by node. Commands and replication work between the versions in both directions, and no acknowledged write is lost.
+# A cluster with a volume is upgraded from the latest release node by node, without a failover. While the versions differ, the role moves in every way, and no acknowledged write is lost.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
-# lab-release: 0.4.0
+# lab-release: 0.7.0
 # lab-slow: yes
-from data_site import DATA, SETUP, DataSite, refuse, run
-from fixtures.upgrade import RollingUpgrade
+from data_site import DATA, SETUP, DataSite, run
+from fixtures.upgrade import CONFIG, RollingUpgrade
+from manual_pair import epoch
 from volumes import wait_equal
 
-INVOCATION = "systemctl show -P InvocationID app"
-cluster = RollingUpgrade(globals().get("RELEASE", "0.4.0"), alpha, beta, witness)
+DEFAULTS = globals().get("DEFAULTS", 'defaults "0.7"')
+cluster = RollingUpgrade("0.7.0", alpha, beta, witness)
 site = DataSite(alpha, beta, witness)
 
 
-def expect_protected(primary, standby):
-    wait_equal(primary, standby)
-    primary.wait_until_succeeds("hotspare status", timeout=60)
+def expect_protected(primary):
+    wait_equal(primary, beta if primary is alpha else alpha)
+    for node in (alpha, beta, witness):
+        node.wait_until_succeeds("hotspare status", timeout=90)
     t.assertIs(site.assert_intact(), primary)
 
 
+def lease_term():
+    return epoch(alpha), alpha.get_unit_property("app.service", "InvocationID")
+
+
+def upgrade_without_failover(node):
+    before = lease_term()
+    cluster.upgrade(node)
+    expect_protected(alpha)
+    t.assertEqual(lease_term(), before)
+
+
 with subtest("the release moves the data to a volume"):
+    witness.succeed(f"sed -i /^defaults/d {CONFIG}; echo '{DEFAULTS}' >> {CONFIG}")
     run(witness, f"{SETUP} --data {DATA} --size 40M")
-    expect_protected(alpha, beta)
-    invocation = alpha.succeed(INVOCATION)
+    t.assertEqual("defaults" in cluster.configuration(), bool(DEFAULTS))
+    expect_protected(alpha)
 
-with subtest("the standby is upgraded, and either version changes the other's configuration and files"):
-    cluster.upgrade(beta)
-    for node, other in ((alpha, beta), (beta, alpha)):
-        cluster.push_from(node)
-        node.succeed(f"echo {node.name} > /etc/app.conf")
-        refuse(node, "hotspare drift /etc/app.conf", "/etc/app.conf")
-        run(node, f"hotspare drift /etc/app.conf --copy-from {node.name} --yes")
-        other.succeed(f"grep -x {node.name} /etc/app.conf")
-    expect_protected(alpha, beta)
-    t.assertEqual(alpha.succeed(INVOCATION), invocation)
+with subtest("the standby is upgraded"):
+    upgrade_without_failover(beta)
 
-with subtest("the new version replaces the disk of the release, and resyncs it"):
-    run(beta, "hotspare volume replace-disk data alpha --disk /var/lib/other.img")
-    expect_protected(beta, alpha)
+with subtest("either version switches over to the other"):
+    for primary, standby in ((alpha, beta), (beta, alpha)):
+        run(primary, "hotspare switchover")
+        expect_protected(standby)
 
-with subtest("the release replaces the disk of the new version, and resyncs it"):
-    run(witness, "hotspare volume replace-disk data beta --disk /var/lib/other.img")
-    expect_protected(alpha, beta)
+with subtest("either version leaves and returns"):
+    for primary, standby in ((alpha, beta), (beta, alpha)):
+        run(primary, "hotspare out")
+        t.assertIs(site.assert_intact(), standby)
+        run(primary, "hotspare back")
+        expect_protected(standby)
 
-with subtest("the primary is upgraded while its service writes"):
-    invocation = alpha.succeed(INVOCATION)
-    cluster.upgrade(alpha)
-    expect_protected(alpha, beta)
-    t.assertEqual(alpha.succeed(INVOCATION), invocation)
+with subtest("either version takes over after a power cut"):
+    for primary, standby in ((alpha, beta), (beta, alpha)):
+        primary.crash()
+        standby.wait_for_unit("app.service", timeout=60)
+        primary.start()
+        expect_protected(standby)
 
-with subtest("the release rehearses a takeover and removes the volume"):
-    run(witness, "hotspare rehearse")
-    expect_protected(alpha, beta)
-    run(witness, "hotspare volume remove data")
-    site.assert_intact().fail(f"mountpoint {DATA}")
+with subtest("the primary is upgraded while its service writes, and then the witness"):
+    upgrade_without_failover(alpha)
+    upgrade_without_failover(witness)
+    for node in (alpha, beta):
+        node.succeed("systemctl is-active hotspare-converge", "systemctl is-active hotspare-footprint")
 
-with subtest("the witness is upgraded last"):
-    cluster.upgrade(witness)
+with subtest("the group that the release started follows a change, and hands over"):
+    before = lease_term()
     cluster.push_from(witness)
-    t.assertIs(site.assert_intact(), alpha)
+    expect_protected(alpha)
+    t.assertEqual(lease_term(), before)
+    run(beta, "hotspare switchover")
+    expect_protected(beta)

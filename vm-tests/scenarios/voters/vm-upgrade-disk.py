@@ -1,7 +1,7 @@
-# A pair with a quorum disk is upgraded from 0.4.0. Each version takes over with the register that the other has written to the disk.
+# A pair with a quorum disk is upgraded from the latest release. Each version takes over with the register that the other has written to the disk.
 # lab-machines: alpha beta witness
 # lab-packages: openssh-server openssh-client
-# lab-release: 0.4.0
+# lab-release: 0.7.0
 # lab-slow: yes
 from iscsi import DISK, EXPORT, LOGIN, initiator
 from manual_pair import epoch, wait_for_status
@@ -11,7 +11,7 @@ from fixtures.upgrade import RollingUpgrade
 
 HAS_ADDRESS = "ip -o address show dev eth1 | grep -F 192.0.2.100/"
 nodes = (alpha, beta)
-cluster = RollingUpgrade("0.4.0", *nodes)
+cluster = RollingUpgrade("0.7.0", *nodes)
 
 
 def expect_protected(primary, expected_epoch):
@@ -33,7 +33,7 @@ for node in nodes:
     node.succeed("systemctl start disk.service ssh.service", timeout=SLOW)
 logins(*nodes)
 
-with subtest("0.4.0 formats the disk and stores a lease term"):
+with subtest("the release formats the disk and stores a lease term"):
     alpha.succeed(f"hotspare setup alpha beta --address 192.0.2.100/24 --outage-budget 10s --quorum-disk {DISK}", timeout=600)
     expect_protected(alpha, 1)
 
