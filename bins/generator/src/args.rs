@@ -4,7 +4,8 @@ use std::path::PathBuf;
 /// Generate systemd units from the cluster configuration
 ///
 /// systemd runs this generator at boot and on daemon-reload. If the configuration is invalid, it uses the last valid one
-/// (/etc/hotspare/last-good) and logs the error. A group that is primary on this node keeps the units it started with.
+/// (/etc/hotspare/last-good) and logs the error. A group that is primary on this node keeps its units until
+/// hotspare-converge.service applies the change to it.
 /// If neither the host name nor the key of this machine matches a configured node, no group's services can start.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-generator", version)]

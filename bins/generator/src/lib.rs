@@ -45,7 +45,7 @@ pub fn main() -> ExitCode {
     run(|args: Args| generate(&args))
 }
 
-/// Writes all units. A group that is primary here keeps the units it started with, whatever the configuration now contains.
+/// Writes all units. A group that is primary here gets those of its lease term, whatever the file now contains.
 fn generate(args: &Args) -> Result<Exit> {
     let mut loader = ConfigLoader::default();
     let held = primary_groups(&args.active, &mut loader);
@@ -242,7 +242,7 @@ fn log_error(message: &str) {
     );
 }
 
-/// Returns the groups that are primary here, each with the configuration it started with. The host name may have changed since.
+/// Returns the groups that are primary here, each with the configuration of its lease term. The host name may have changed since.
 fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc<Config>)> {
     let mut found = Vec::new();
     for path in hotspare_os::files::list(directory) {

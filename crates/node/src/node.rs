@@ -22,7 +22,7 @@ pub fn config() -> Option<Config> {
         .map(|found| found.config)
 }
 
-/// Returns `groups` as their units describe them. A group that is primary here keeps the units that it started with.
+/// Returns `groups` as their units describe them. A group that is primary here has those of its lease term.
 pub fn as_generated<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Group> {
     // Each group has a copy of the whole configuration, so parsing them all would take quadratic time.
     let mut parsed = std::collections::BTreeMap::new();
