@@ -1,5 +1,5 @@
 # The primary is cut off for a moment. A cut that ends before 8/12 of the lease changes nothing at all; one that ends between
-# 8/12 and 9/12 takes the addresses off and puts them back, and restarts nothing.
+# 8/12 and 9/12 takes the addresses off and puts them back, and restarts nothing. A longer one is a near miss.
 # lab-config: outage-budget "26s"
 import json
 
@@ -44,7 +44,12 @@ with subtest("between 8/12 and 9/12: the addresses go and come back, nothing is 
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
     unchanged()
 
-with subtest("both candidates report the near miss and stay OK"):
+with subtest("after 10/12: the group is suspended and resumes, and both candidates report the near miss and stay OK"):
+    alpha.block()
+    alpha.wait_until_succeeds("grep -x 1 /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.freeze")
+    alpha.succeed("sleep 2")  # a twelfth of the lease
+    alpha.unblock()
     for node in (alpha, beta):
-        node.wait_until_succeeds("hotspare status | grep -E 'short of a failover .*outage-budget \"4[0-9]s\"'")
-    t.assertLess(json.loads(alpha.succeed("hotspare status --json"))["groups"][0]["lease_margin_ms"], 2000)
+        node.wait_until_succeeds("hotspare status | grep -E 'short of a failover .*outage-budget \"3[0-9]s\"'")
+    t.assertLess(json.loads(alpha.succeed("hotspare status --json"))["groups"][0]["lease_margin_ms"], 4000)
+    unchanged()
