@@ -6,8 +6,8 @@ SOCKET = "/run/hotspare-replicate/data.nbd"
 WRITER = f"""[Unit]
 Description=A user of the volume
 [Service]
-ExecStartPre=/usr/bin/lab-volume find {SOCKET} /var/lib/acknowledged
-ExecStart=/usr/bin/lab-volume write {SOCKET} /var/lib/acknowledged
+ExecStartPre=/usr/bin/lab-volume find {SOCKET} /var/log/acknowledged
+ExecStart=/usr/bin/lab-volume write {SOCKET} /var/log/acknowledged
 """
 REGISTER = f"""[Unit]
 Description=Numbers on the volume, for whoever asks over the network
@@ -53,19 +53,19 @@ def make_copies(first, other, *more, user: str = "writer", unit: str = WRITER, v
 
 def acknowledged(node, which: str = "") -> int:
     # Nothing in it yet, or no such file: nothing was acknowledged so far.
-    return int(node.succeed(f"cat /var/lib/acknowledged{which} 2>/dev/null || true").strip() or 0)
+    return int(node.succeed(f"cat /var/log/acknowledged{which} 2>/dev/null || true").strip() or 0)
 
 
 def wait_writes(node, timeout: int = 60, which: str = "") -> int:
     """Some more is acknowledged here; how far."""
     before = acknowledged(node, which)
-    node.wait_until_succeeds(f"touch /run/lab-volume-pace; test $(cat /var/lib/acknowledged{which}) -gt $((10#{before:020d} + 500))", timeout=timeout)
+    node.wait_until_succeeds(f"touch /run/lab-volume-pace; test $(cat /var/log/acknowledged{which}) -gt $((10#{before:020d} + 500))", timeout=timeout)
     return acknowledged(node, which)
 
 
 def nothing_is_lost(node, number: int, which: str = "") -> None:
     """`number` was acknowledged on the node before; what the writer of this one found when it began has it."""
-    newest = int(node.succeed(f"lab-volume check /var/lib/acknowledged{which} {number}"))
+    newest = int(node.succeed(f"lab-volume check /var/log/acknowledged{which} {number}"))
     node.log(f"{number} records were acknowledged, {newest} were found")
 
 

@@ -15,7 +15,7 @@ in
     };
   };
   systemd.services.writer.serviceConfig = {
-    ExecStartPre = "${lab}/bin/lab-volume find ${socket} /var/lib/acknowledged";
-    ExecStart = "${lab}/bin/lab-volume write ${socket} /var/lib/acknowledged";
+    ExecStartPre = "${lab}/bin/lab-volume find ${socket} /var/log/acknowledged";
+    ExecStart = "${lab}/bin/lab-volume write ${socket} /var/log/acknowledged";
   };
 }

@@ -107,7 +107,7 @@ with subtest("an operator goes on with it: it is a past of the data, and everyth
     witness.wait_until_succeeds("(hotspare status -v || true) | grep 'its replica is not in sync'", timeout=60)
     witness.succeed("hotspare force --volume data --reason 'the site of the two has burned down, with its disks'")
     witness.wait_for_unit("cluster-up.service", timeout=120)
-    newest = int(witness.succeed("lab-volume check /var/lib/acknowledged 1"))
+    newest = int(witness.succeed("lab-volume check /var/log/acknowledged 1"))
     nothing_is_lost(witness, newest - FLUSHED_EVERY - UNDER_WAY)
     log.info(f"{last} and a little more was acknowledged, {newest} is the newest record there")
     wait_writes(witness)

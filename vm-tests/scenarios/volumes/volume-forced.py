@@ -46,7 +46,7 @@ with subtest("an operator takes it for the data, with a reason"):
     beta.wait_for_unit("cluster-up.service", timeout=120)
     new = beta.succeed("hotspare-replicate status data --json | jq -r .generation").strip()
     t.assertNotEqual(new, old)
-    found = int(beta.succeed("lab-volume check /var/lib/acknowledged 1"))
+    found = int(beta.succeed("lab-volume check /var/log/acknowledged 1"))
     log.info(f"{found} records are left of more than {kept}")
     wait_writes(beta)
 
@@ -68,6 +68,7 @@ with subtest("with the new file it is refused as other data, made anew, and coun
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[] | select(.name == \"default\").candidates[] | select(.name == \"alpha\").ready'", timeout=60)
     size = alpha.succeed("hotspare-replicate status data --json | jq .bytes").strip()
     alpha.succeed("hotspare volume saved data --to /root/saved.img", f"cmp -n {size} /root/lost.img /root/saved.img")
+    alpha.succeed("hotspare volume saved data --discard")
     beta.succeed("hotspare switchover default")
     alpha.wait_for_unit("cluster-up.service")
     wait_writes(alpha)

@@ -20,8 +20,8 @@
         };
       };
       systemd.services.log-writer.serviceConfig = {
-        ExecStartPre = "${lab}/bin/lab-volume find ${socket} /var/lib/acknowledged.log";
-        ExecStart = "${lab}/bin/lab-volume write ${socket} /var/lib/acknowledged.log";
+        ExecStartPre = "${lab}/bin/lab-volume find ${socket} /var/log/acknowledged.log";
+        ExecStart = "${lab}/bin/lab-volume write ${socket} /var/log/acknowledged.log";
       };
     };
 }
