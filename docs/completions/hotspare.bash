@@ -82,9 +82,6 @@ _hotspare() {
             hotspare,keygen)
                 cmd="hotspare__subcmd__keygen"
                 ;;
-            hotspare,maintenance)
-                cmd="hotspare__subcmd__maintenance"
-                ;;
             hotspare,metrics)
                 cmd="hotspare__subcmd__metrics"
                 ;;
@@ -261,9 +258,6 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,keygen)
                 cmd="hotspare__subcmd__help__subcmd__keygen"
-                ;;
-            hotspare__subcmd__help,maintenance)
-                cmd="hotspare__subcmd__help__subcmd__maintenance"
                 ;;
             hotspare__subcmd__help,metrics)
                 cmd="hotspare__subcmd__help__subcmd__metrics"
@@ -473,7 +467,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -981,7 +975,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back maintenance what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1387,20 +1381,6 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__keygen)
-            opts=""
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
-        hotspare__subcmd__help__subcmd__maintenance)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2041,20 +2021,6 @@ _hotspare() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
-        hotspare__subcmd__maintenance)
-            opts="-h --help on off"
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
                 *)
                     COMPREPLY=()
                     ;;
