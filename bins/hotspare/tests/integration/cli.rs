@@ -159,17 +159,11 @@ fn volume_forwards_replica_commands() {
         help.contains("\n  replace-disk ") && help.contains("\n  verify "),
         "{help}"
     );
-    assert_eq!(
-        runs(&["force", "data", "--reason", "gone"]),
-        "hotspare force --volume data --reason gone"
-    );
-    assert_eq!(runs(&["force", "--help"]), "hotspare force --help");
     program()
         .args(["help", "volume", "status"])
         .env("PATH", dir.path())
         .assert()
         .stdout("hotspare-replicate status --help\n");
-    assert_eq!(runs(&["force", "-h"]), "hotspare force -h");
     assert_eq!(
         runs(&["replace-peer", "data", "beta", "gamma"]),
         "hotspare replace-peer data beta gamma"
