@@ -1,6 +1,7 @@
 # The addresses of a role come when its services are up, whose start may take long, and are gone while these still stop: no client meets half a
 # service. What claims them is ready before, and waits; and it lives on where a long lease gives it little to do.
 # lab-config: outage-budget "60s"
+# lab-unhealthy: the site's configuration differs on beta
 GATE = """[Service]
 ExecStartPre=/bin/sh -c "read go < /run/start"
 ExecStop=
