@@ -4,7 +4,7 @@
 /* global cockpit */
 
 /**
- * The output of `hotspare status --json`. Earlier releases lack `display` and `out`.
+ * The output of `hotspare status --json`.
  * @typedef {{ node: string, condition: string?, display: string?, out?: boolean, votes: string }} NodeRow
  * @typedef {{ from: string, to: string, at: string, out_ms: number }} Takeover
  * @typedef {{ group: string, grade: "protected"|"unprotected"|"down", word: string, what: string, why: string[], next: string?,

@@ -11,7 +11,7 @@ groups:
           description: "Run `hotspare status` on any node for the reason and the suggested action."
       # A failed scrape ends a node's series, so no other rule fires when all nodes are gone.
       - alert: HotspareClusterUnreachable
-        # Locks have no hotspare_grade, and releases before 0.4.0 have no hotspare_node_grade.
+        # Locks have no hotspare_grade.
         expr: >-
           count by (cluster) (last_over_time(hotspare_node_grade[7d]) or last_over_time(hotspare_grade[7d]))
           unless count by (cluster) (hotspare_node_grade or hotspare_grade)

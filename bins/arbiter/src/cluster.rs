@@ -178,7 +178,9 @@ impl ClusterVoter {
             .collect();
 
         let Some((from, bytes)) = received.message else {
-            if out.is_empty() && self.peers.is_addressed(datagram) {
+            if let Some(node) = received.outdated {
+                identity::log_outdated(&self.config, node);
+            } else if out.is_empty() && self.peers.is_addressed(datagram) {
                 self.note_rejected_handshake(now, source.ip());
             }
             return Ok(out);

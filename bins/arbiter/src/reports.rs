@@ -67,8 +67,7 @@ impl CandidateReports {
             voters: votes.map(|(_, name)| name.clone()).collect(),
             state: report.state.clone(),
             reasons: eligibility.map(|(_, report)| report.reasons.clone()),
-            evidence: eligibility
-                .and_then(|(_, report)| Some(report.evidence.as_ref()?.map_nodes(name))),
+            evidence: eligibility.map(|(_, report)| report.evidence.map_nodes(name)),
             failed: report.failed.as_ref().map(|failed| UnitFailure {
                 what: failed.what.clone(),
                 ms: ms(failed.ago + age),

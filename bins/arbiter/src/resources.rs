@@ -82,8 +82,8 @@ impl ResourceGuard {
         }
     }
 
-    /// Returns whether the voter of `group` may handle `message`, and adds any other answer to `replies`. A client of
-    /// an earlier release names no set in `covers`, and is assumed to run the configured one.
+    /// Returns whether the voter of `group` may handle `message`, and adds any other answer to `replies`. A request
+    /// that names no set in `covers` is for the configured one.
     pub fn admit(
         &mut self,
         now: Timestamp,

@@ -151,7 +151,7 @@ impl From<Decimal> for String {
     }
 }
 
-/// The content of the file. Older releases wrote neither `credit` nor `fellow_boot`.
+/// The content of the file.
 #[derive(Serialize, Deserialize)]
 struct StoredState {
     boot: Decimal,

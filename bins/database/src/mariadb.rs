@@ -233,19 +233,16 @@ impl Mariadb {
     }
 
     /// Creates an account with the peer's name and password, unless it exists.
-    ///
-    /// Release 0.3.0 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
     fn grant(&mut self, peer: &Peer, host: &str, privileges: &str) -> Result {
         let found = self.query(&format!(
             "SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1('{}'))))); SELECT @hash AS hash; \
-             SELECT authentication_string AS current, event_priv AS events, process_priv AS processes, \
+             SELECT authentication_string AS current, process_priv AS processes, \
              repl_slave_priv AS replicates FROM mysql.user WHERE user = '{}' AND host = '{host}';",
             password(peer),
             peer.account
         ))?;
         let hash = found.text("hash");
         if found.text("current") == hash
-            && found.text("events") == "N"
             && found.text("processes") == "Y"
             && found.text("replicates") == "Y"
         {
@@ -254,7 +251,7 @@ impl Mariadb {
         let account = format!("'{}'@'{host}'", peer.account);
         self.query(&format!(
             "GRANT {privileges} ON *.* TO {account} IDENTIFIED BY PASSWORD '{hash}'; \
-             ALTER USER {account} PASSWORD EXPIRE NEVER; REVOKE EVENT ON *.* FROM {account};"
+             ALTER USER {account} PASSWORD EXPIRE NEVER;"
         ))
         .map(drop)
     }

@@ -13,7 +13,7 @@ use channel::{Download, INDEX, Key, Message, Offer};
 use follow::Follower;
 use hotspare_config::Group;
 use hotspare_daemon::shell_quote;
-use hotspare_footprint::copy::merge::{self, Paths};
+use hotspare_footprint::copy::merge::Paths;
 use hotspare_footprint::copy::sandbox::{self, Lock};
 use hotspare_footprint::load;
 use hotspare_protocol::footprint::Entry;
@@ -206,23 +206,22 @@ impl FileSync {
         result
     }
 
-    /// Offers the index, each file by itself for release 0.6.0, and then the edited files for each peer in one item.
+    /// Offers the index, an empty item for each of its entries, and then the edited files for each peer in one item.
+    /// Peers compute an item's number from this layout.
     fn publish(&mut self) -> io::Result<()> {
         let Some(index) = self.files.take_new_index() else {
             return Ok(());
         };
         let content = |entry: &Entry| self.files.contents.get(&entry.digest()?);
         let entries = &index.tree.entries;
-        let files = entries
-            .values()
-            .map(|it| content(it).cloned().unwrap_or_default());
-        let bundles = index.edits.iter().flatten().map(|(_, edits)| {
+        let unused = entries.keys().map(|_| Vec::new());
+        let bundles = index.edits.values().map(|edits| {
             encoding::bundle(edits.keys().filter_map(|path| content(entries.get(path)?)))
         });
-        self.offer.contents = files.chain(bundles).collect();
+        self.offer.contents = unused.chain(bundles).collect();
         let json = serde_json::to_vec(&index)?;
-        self.offer.short_index = Some(encoding::compress(&json));
-        self.offer.set_index(json);
+
+        self.offer.set_index(encoding::compress(&json));
         Ok(())
     }
 
@@ -267,9 +266,7 @@ impl FileSync {
             let LocalFiles { tree, history, .. } = &mut self.files;
             history.agree(name, tree, &theirs.tree, &accepted);
             peer.problems.clear();
-            if is_primary {
-                merge::note_old_standby(&self.me, name, tree, &theirs, history);
-            } else if theirs.may_follow {
+            if !is_primary && theirs.may_follow {
                 let primary = follow::Primary {
                     name,
                     index: &theirs,

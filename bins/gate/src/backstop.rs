@@ -63,7 +63,6 @@ impl OpenGate {
             return Some(now.wake_before(self.grace.unwrap_or(deadline)));
         }
 
-        // A gate of release 0.6.0 could not remove a lock from the slice that it has frozen.
         let freezer = slice_of(group).freezer;
         if is_suspended && !self.has_frozen && (freezer.is_frozen() || freezer.freeze()) {
             self.has_frozen = true;

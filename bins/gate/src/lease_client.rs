@@ -16,7 +16,7 @@ const POLL_INTERVAL_DETACHED: Duration = Duration::from_millis(250);
 
 pub struct LeaseClient {
     stream: Option<UnixStream>,
-    /// The lease client has accepted this gate. Earlier releases refuse to reattach one.
+    /// The lease client has accepted this gate.
     is_attached: bool,
     reattach: String,
     next_attempt: u64,

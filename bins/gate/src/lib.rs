@@ -240,7 +240,7 @@ fn guard(args: &Args) -> Result<Exit> {
         addresses.claim(&term);
     }
     notify::ready(&format!("guarding epoch {epoch}"));
-    // This also shows that the gate can be given other addresses.
+    // Convergence changes the addresses in this copy.
     let _ = fs::copy(
         gate_files::open_file(group),
         gate_files::file(group, "addresses"),

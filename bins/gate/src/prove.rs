@@ -88,7 +88,7 @@ fn digest() -> Option<String> {
 }
 
 /// Saves the configuration of the loaded units, so that the generator keeps them while the group is primary here. If
-/// the generator of an earlier release has left no copy, the active configuration is assumed.
+/// a daemon-reload has just removed the generator's copy, the active configuration is assumed.
 pub fn save_config(args: &Args) -> std::io::Result<()> {
     let source = gate_files::unit_source(Path::new(gate_files::GENERATED), &args.group);
     let text = hotspare_config::read(&source)

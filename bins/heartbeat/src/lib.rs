@@ -116,6 +116,9 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 let now = clock::now();
                 let classify = |node| routes.classify(node, source);
                 let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
+                if let Some(node) = received.outdated {
+                    identity::log_outdated(config, node);
+                }
                 for (node, bytes) in received.send {
                     socket.send(&bytes, &routes.for_reply(node, source));
                 }

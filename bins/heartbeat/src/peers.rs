@@ -15,7 +15,6 @@ use std::time::Duration;
 /// Name of the link over the shared disk.
 const DISK: &str = "disk";
 /// A heartbeat with this bit in its link number reports loss on that link, with the percentage as its sequence number.
-/// Earlier releases ignore it as a heartbeat for an unknown link.
 pub const LOSS_REPORT: u8 = 0x80;
 /// A heartbeat with this link number has the digest of the sender's settings as its sequence number. It is sent only to
 /// peers that are not known to have the same text.
@@ -378,7 +377,6 @@ fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> LinkStatu
         ("LINK", link.name()),
         ("STATE", state_name(health).to_owned()),
         ("SILENT_USEC", silence.as_micros().to_string()),
-        // `hotspare timeline` of earlier releases parses this value, so its format is fixed.
         ("REASON", format!("silent for {silence:?}")),
     ];
     record(id, priority, message, &fields);

@@ -23,12 +23,11 @@ pub struct EvidenceCollector {
 
 impl EvidenceCollector {
     /// Records the disk test that came with a voter's reply.
-    pub fn record_reply(&mut self, now: Duration, voter: NodeId, disk: Option<VoteEvidence>) {
+    pub fn record_reply(&mut self, now: Duration, voter: NodeId, disk: VoteEvidence) {
         // A recent result applies while a restarted arbiter runs its first test.
         let is_recent = |(at, _): &(Duration, VoteEvidence)| now < *at + DISK_TEST_INTERVAL;
-        if disk != Some(VoteEvidence::Untested) || !self.disks.get(&voter).is_some_and(is_recent) {
-            self.disks
-                .insert(voter, (now, disk.unwrap_or(VoteEvidence::OlderRelease)));
+        if disk != VoteEvidence::Untested || !self.disks.get(&voter).is_some_and(is_recent) {
+            self.disks.insert(voter, (now, disk));
         }
     }
 
@@ -160,7 +159,7 @@ mod tests {
             (9, untested, written),
             (10, untested, untested),
         ] {
-            collector.record_reply(Duration::from_secs(second), voter.node, Some(reply));
+            collector.record_reply(Duration::from_secs(second), voter.node, reply);
             assert_eq!(collector.vote(&voter), expected, "at {second} s");
         }
     }

@@ -178,7 +178,7 @@ pub fn remove(volume: &str, id: u64) -> Result<Exit> {
 fn lock_server(volume: &str) -> Result<fs::File> {
     let path = control::lock_path(volume);
 
-    // Anyone who can open the file can lock it, and an earlier release made it world-readable.
+    // Anyone who can open the file can lock it.
     let open = |()| {
         fs::File::options()
             .append(true)
@@ -189,7 +189,6 @@ fn lock_server(volume: &str) -> Result<fs::File> {
     let lock = fs::create_dir_all(paths::REPLICAS_DIR)
         .and_then(open)
         .cannot(Exit::CantCreate, "lock", &path)?;
-    hotspare_daemon::permissions::close_to_others(&lock);
 
     match lock.try_lock() {
         Ok(()) => Ok(lock),

@@ -68,7 +68,7 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a promotion waits for the in-sync set from the voters.
 const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sent after the welcome by a replica without discard support, encoded so that earlier releases ignore it. Discards
+/// Sent after the welcome by a replica without discard support, as a size that no volume has. Discards
 /// run on all replicas or on none: if one would have to write zeros instead, all skip the discard and stay identical.
 const NO_DISCARD: ToPrimary = ToPrimary::Grown { size: 0 };
 
@@ -385,7 +385,6 @@ impl Engine {
             EngineEvent::Connected {
                 peer,
                 session,
-                counts,
                 connection,
             } => {
                 let session = SessionId(session);
@@ -406,7 +405,6 @@ impl Engine {
                 self.handle(Input::Connected {
                     peer,
                     session: session.0,
-                    counts,
                 });
                 if let Err(error) = watched {
                     self.on_connection_closed(peer, session, &error);

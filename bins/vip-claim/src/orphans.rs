@@ -32,7 +32,7 @@ fn send_tickles(request: &ControlRequest, ips: &[IpAddr]) -> Result<(), ControlE
     leased.set_timeout(Some(REPLY_TIMEOUT))?;
     let ControlReply::Connections { mut all } = leased.call(request)? else {
         return Ok(());
-    }; // An older lease client.
+    };
     all.retain(|(local, _)| ips.contains(&local.ip()) && !is_link_scoped(local.ip()));
     let mut done = Ok(());
     for pause in PAUSES.into_iter().filter(|_| !all.is_empty()) {

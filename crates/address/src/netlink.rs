@@ -112,7 +112,7 @@ fn message(index: u32, net: IpNetwork) -> AddressMessage {
     message
 }
 
-/// Builds the requests that remove `net`. An earlier release or an operator may have added it with another prefix
+/// Builds the requests that remove `net`. An operator may have added it with another prefix
 /// length. The IPv4 request matches any prefix length, so callers repeat it until no match is left.
 fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
     let with = |net| {

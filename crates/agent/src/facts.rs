@@ -1,12 +1,10 @@
 //! Gathers the facts about this host.
 
-use crate::firewall::Firewall;
 use hotspare_address::announce::Announcer;
 use hotspare_address::interface_index;
 use hotspare_bus::unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_daemon::{clock, clusters};
-use hotspare_footprint::learned::written_directories;
 use hotspare_node::active;
 use hotspare_os::prelude::*;
 use hotspare_os::process::output;
@@ -14,7 +12,6 @@ use hotspare_os::{paths, systemctl};
 use hotspare_protocol::{Facts, local_networks};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{membership, suspension};
-use hotspare_volume_steps::scope::LocalScope;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +24,6 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
     let installed = clusters::installed();
     let own = installed.iter().find(|it| it.file == file);
 
-    let scope = LocalScope::read()?;
     let members = membership::expected(&LoadedUnits::default(), units);
     let clock = clock::unix_time(); // The voter may be slow to reply.
     let voter = own.and_then(|it| active::voter_status_of(&it.config.cluster));
@@ -60,17 +56,11 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
             .cloned()
             .collect(),
         running: hotspare_node::units::running_with_dependents(units),
-        written: units
-            .iter()
-            .chain(&members)
-            .map(|unit| (unit.clone(), written_directories(unit, &scope)))
-            .collect(),
         busy: if runs {
             Vec::new()
         } else {
             (port..port + 3).filter(|port| is_busy(*port)).collect()
         },
-        firewall: Firewall::active().map(|firewall| firewall.name()),
         taken: addresses
             .iter()
             .filter(|ip| ip.parse().is_ok_and(is_in_use))

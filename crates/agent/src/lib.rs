@@ -30,6 +30,7 @@ use hotspare_os::systemctl::run_if_present;
 use hotspare_os::{files, paths, process, systemctl};
 use hotspare_protocol::recipient::{Machine, Recipient};
 use hotspare_protocol::session::HostAction;
+use hotspare_protocol::session::SessionAction;
 use hotspare_protocol::transport::wait_for_caller;
 use hotspare_protocol::volume::PROGRESS_END;
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
@@ -74,16 +75,26 @@ pub fn serve() -> Result<Exit> {
 /// Returns the configuration file that `request` is meant for.
 fn select(recipient: Option<Recipient>, request: &NodeRequest) -> Result<PathBuf> {
     let leaves = matches!(request, NodeRequest::Leave { .. });
-    if let Some(recipient) = &recipient {
+    // systemd starts the watcher of a session, which thus has no caller.
+    let is_watcher = matches!(
+        request,
+        NodeRequest::Session {
+            act: SessionAction::Watch,
+            ..
+        }
+    );
+    let recipient = if is_watcher {
+        Recipient::default()
+    } else {
+        Recipient::require(recipient)?
+    };
+    if !is_watcher {
         caller::greet();
-        this_machine()?.accept(recipient, Some(request))?;
-    } else if leaves || matches!(request, NodeRequest::Install { .. }) {
-        clusters::ensure_unambiguous()?;
+        this_machine()?.accept(&recipient, Some(request))?;
     }
 
     edit::require_root()?;
     recipient
-        .unwrap_or_default()
         .selector()
         .select(&clusters::installed(), || !leaves && is_switched_off())
 }

@@ -30,7 +30,6 @@ pub fn inspect() -> Result<Predecessor> {
         vrrp.get_or_insert_default();
     }
     Ok(Predecessor {
-        keepalived: None,
         vrrp,
         managers: MANAGERS
             .into_iter()

@@ -10,7 +10,7 @@ use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
-use hotspare_remote::{Hosts, NodeRequest, PendingCall, RemoteError, login};
+use hotspare_remote::{Hosts, NodeRequest, PendingCall, login};
 use hotspare_ui::detail;
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
@@ -47,18 +47,6 @@ impl Drop for Rollout {
     }
 }
 
-/// Returns a node's configuration state. An earlier release reports only its active configuration.
-pub fn read_state(hosts: &'static dyn Hosts, name: &str) -> Result<ConfigState, RemoteError> {
-    let node = hosts.node(name);
-    match node.config_state() {
-        Err(error) if error.exit == Exit::Usage => Ok(ConfigState {
-            active: node.active_text()?,
-            ..Default::default()
-        }),
-        state => state,
-    }
-}
-
 /// Returns the state whose configuration takes those of all other nodes into account.
 pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState> {
     let states = || nodes.iter().map(|(_, state)| state);
@@ -85,7 +73,7 @@ impl Rollout {
         for name in names {
             match hosts
                 .hold(name, &NodeRequest::Lock)
-                .and_then(|lock| Ok((lock, read_state(hosts, name)?)))
+                .and_then(|lock| Ok((lock, hosts.node(name).config_state()?)))
             {
                 Ok((lock, state)) => {
                     locks.extend(lock);
@@ -293,10 +281,7 @@ impl Rollout {
 
         let is_running = |name: &String| {
             self.nodes.iter().any(|(reached, _)| reached == name)
-                && match self.hosts.node(name).voter_status() {
-                    Ok(status) => status.is_some(),
-                    Err(error) => error.exit == Exit::Usage, // An earlier release cannot report it.
-                }
+                && matches!(self.hosts.node(name).voter_status(), Ok(Some(_)))
         };
         let problem = |name: &String| {
             format!(

@@ -217,14 +217,6 @@ impl Migration {
         }
 
         let dir = options.data.join(" and ");
-        for (node, _) in facts
-            .iter()
-            .filter(|(_, facts)| options.data.len() > facts.directories.max(1))
-        {
-            problems.push(format!(
-                "{node}: its version of hotspare can move only one directory; upgrade it"
-            ));
-        }
         if std::env::current_dir()
             .is_ok_and(|current| options.data.iter().any(|dir| current.starts_with(dir)))
         {

@@ -91,7 +91,7 @@ impl PortTest {
             };
             match hosts.hold(name, &request) {
                 Ok(Some(listener)) => listeners.extend([(name.clone(), listener)]),
-                Ok(None) => skipped.push((name.clone(), "it runs an earlier release".into())),
+                Ok(None) => skipped.push((name.clone(), "it does not support the test".into())),
                 Err(error) => skipped.push((name.clone(), error.reason)),
             }
         }

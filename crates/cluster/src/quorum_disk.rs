@@ -112,13 +112,7 @@ impl DiskPlan {
             device: self.device.clone(),
             act,
         };
-        match Node::ssh(node).text(&request) {
-            Err(error) if error.exit == Exit::Usage => fail!(
-                No,
-                "{node} runs an earlier release that has no quorum disks; upgrade it first"
-            ),
-            result => Ok(result?),
-        }
+        Ok(Node::ssh(node).text(&request)?)
     }
 }
 

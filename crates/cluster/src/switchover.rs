@@ -204,7 +204,7 @@ fn progress(group: &str, reply: ControlReply) -> Progress {
             "starting" => Progress::Starting(format!("waiting for {units} on {node}")),
             "failed" => {
                 let unit =
-                    hotspare_status::legacy::failed_unit(&units).map(hotspare_daemon::shell_quote);
+                    hotspare_status::failure::failed_unit(&units).map(hotspare_daemon::shell_quote);
                 let command = unit.map_or("hotspare events".into(), |unit| {
                     format!("journalctl -u {unit}")
                 });
@@ -220,9 +220,7 @@ fn progress(group: &str, reply: ControlReply) -> Progress {
                 ))
             }
             _ => {
-                let why = format!(
-                    "{node} is unreachable or runs an older version\nRun on {node}: hotspare status"
-                );
+                let why = format!("{node} is unreachable\nRun on {node}: hotspare status");
                 unknown_state(group, Exit::Unavailable, &why)
             }
         },

@@ -23,7 +23,7 @@ pub fn describe(way_back: &str) -> String {
     text.trim_end().into()
 }
 
-/// Stores or removes a note. Earlier releases, and shared and standalone witnesses, refuse to keep one.
+/// Stores or removes a note. Shared and standalone witnesses refuse to keep one.
 /// Returns whether all nodes have answered.
 pub fn note<'a>(
     hosts: &'static dyn Hosts,
@@ -39,7 +39,7 @@ pub fn note<'a>(
     let mut is_complete = true;
     for node in nodes {
         if let Err(error) = hosts.call(node, &request)
-            && !matches!(error.exit, Exit::Usage | Exit::No)
+            && error.exit != Exit::No
         {
             say_error!(
                 "hotspare: warning: cannot update the status of {node}: {}",

@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(
             of("a b c=\"1s\" { d 2; }"),
             digest(b"a 1:b c=1000000000ns{d 1:2{}}"),
-            "the released encoding"
+            "peers compare this digest"
         );
     }
 
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(
             digest(shared),
             hotspare_core::id::fnv1a(shared),
-            "earlier releases hash the whole text"
+            "a text without derived lines is hashed whole"
         );
         assert_eq!(
             digest(b"a // derived\r\n  b // derived by the NixOS module\n\nc"),

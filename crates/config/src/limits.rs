@@ -21,7 +21,7 @@ pub const OPTIONS: usize = 64;
 /// Units per group, and standby units per group.
 pub const UNITS: usize = 256;
 pub const ADDRESSES: usize = 256;
-/// Bind mounts per volume. Earlier releases had no limit, so the parser does not enforce it.
+/// Bind mounts per volume. The parser does not enforce it, because every stored configuration must load.
 pub const BINDS: usize = 256;
 /// Routes per address.
 pub const ROUTES: usize = 64;

@@ -1,7 +1,7 @@
 //! Where file systems may be mounted, and where replicas may be stored.
 //!
-//! The parser rejects only [`is_system_directory`], because a configuration that an earlier release accepted must
-//! still load. The commands that check or change the configuration enforce [`Config::location_problems`].
+//! The parser rejects only [`is_system_directory`], because every stored configuration must
+//! load. The commands that check or change the configuration enforce [`Config::location_problems`].
 
 use crate::{Config, Group, Mount, limits};
 use std::collections::BTreeSet;

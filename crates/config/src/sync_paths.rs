@@ -30,7 +30,7 @@ fn in_etc(names: &str) -> impl Iterator<Item = String> {
     names.split(' ').map(|name| format!("/etc/{name}"))
 }
 
-/// Checks whether `path` is or contains a file that controls logins. Release 0.6.0 accepts such a `sync-path`, so it
+/// Checks whether `path` is or contains a file that controls logins. A stored file may have such a `sync-path`, so it
 /// is refused only when it is added or used.
 #[must_use]
 pub fn controls_logins(path: &str) -> bool {

@@ -63,17 +63,13 @@ pub fn narrow(before: &Group, after: &Group) -> Result {
     save_resources(&after.name, &(&resources(&after.name) - &removed))
 }
 
-/// Returns whether the gate can be given other addresses. That of release 0.6.0 cannot.
-pub fn can_reload(group: &str) -> bool {
-    file(group, "addresses").exists()
-}
-
 fn set_addresses(group: &Group) -> Result {
     let addresses = group.addresses.iter();
     let lines = Vec::from_iter(addresses.map(|it| format!("{}@{}", it.net, it.interface)));
     let text = lines.join("\n");
     let is_confirmed = || files::read_or_empty(open_file(&group.name)) == text;
-    if is_confirmed() || !can_reload(&group.name) {
+    // The file exists only while the gate is open.
+    if is_confirmed() || !file(&group.name, "addresses").exists() {
         return Ok(());
     }
 

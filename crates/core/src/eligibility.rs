@@ -220,7 +220,7 @@ pub struct ReasonDetails {
     pub command: Option<String>,
 }
 
-/// Distinguishes problems that share a released [`Cause`]. The numbers are part of the wire format.
+/// Distinguishes problems that share a [`Cause`]. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subcause {

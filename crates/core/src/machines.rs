@@ -17,7 +17,7 @@ const SILENCE_MIN: Duration = Duration::from_secs(5);
 const BOOTS_MAX: usize = 8;
 
 /// One boot of a machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Boot {
     pub id: u64,
     /// A time on the local clock at which the machine was already running.
@@ -96,12 +96,12 @@ pub enum Standing {
 }
 
 impl Machines {
-    /// Judges a packet that is authenticated and not a replay. Older releases name no `boot`. A running machine sends
-    /// at least once in every `lease`.
+    /// Judges a packet that is authenticated and not a replay. A running machine sends at least
+    /// once in every `lease`.
     pub fn admit(
         &mut self,
         now: Duration,
-        boot: Option<Boot>,
+        boot: Boot,
         source: Source,
         lease: Duration,
     ) -> Standing {
@@ -110,18 +110,6 @@ impl Machines {
         }
         let silence = lease.max(SILENCE_MIN);
         let is_running = |machine: &&Machine| now < machine.last_seen + silence;
-        let Some(boot) = boot else {
-            let original = self
-                .known
-                .iter()
-                .filter(is_running)
-                .find(|machine| machine.source.is_link);
-            return match original.map(|machine| machine.source.address) {
-                _ if source.is_link => Standing::Sole,
-                Some(admitted) => self.refuse(admitted, source, now + silence),
-                None => Standing::Unverified,
-            };
-        };
 
         let mut sender = self.take(now, boot, source);
         let rival = self
@@ -225,11 +213,11 @@ mod tests {
     }
 
     /// Delivers a packet from the boot that began in the second `started`.
-    fn packet(machines: &mut Machines, second: u64, started: Option<u64>, host: u8) -> Standing {
-        let boot = started.map(|id| Boot {
-            id,
-            started: Duration::from_secs(id),
-        });
+    fn packet(machines: &mut Machines, second: u64, started: u64, host: u8) -> Standing {
+        let boot = Boot {
+            id: started,
+            started: Duration::from_secs(started),
+        };
         let source = Source {
             address: address(host),
             is_link: host == LINK,
@@ -246,8 +234,8 @@ mod tests {
     fn a_reboot_is_recognised_at_once_even_behind_nat() {
         for (before, after, expected) in [(LINK, LINK, Sole), (7, 7, Sole), (7, 8, Unverified)] {
             let mut machines = Machines::default();
-            packet(&mut machines, 10, Some(0), before);
-            assert_eq!(packet(&mut machines, 12, Some(11), after), expected);
+            packet(&mut machines, 10, 0, before);
+            assert_eq!(packet(&mut machines, 12, 11, after), expected);
             assert_eq!(machines.duplicate(Duration::from_secs(12)), None);
         }
     }
@@ -256,11 +244,11 @@ mod tests {
     fn a_copy_is_refused_and_named_wherever_it_runs() {
         for (original, copy) in [(LINK, 9), (LINK, LINK), (7, 7), (7, 9)] {
             let mut machines = Machines::default();
-            packet(&mut machines, 10, Some(0), original);
-            assert_ne!(packet(&mut machines, 10, Some(8), copy), Sole);
+            packet(&mut machines, 10, 0, original);
+            assert_ne!(packet(&mut machines, 10, 8, copy), Sole);
             for second in 11..15 {
-                assert_ne!(packet(&mut machines, second, Some(0), original), Refused);
-                assert_eq!(packet(&mut machines, second, Some(8), copy), Refused);
+                assert_ne!(packet(&mut machines, second, 0, original), Refused);
+                assert_eq!(packet(&mut machines, second, 8, copy), Refused);
             }
             let both = Duplicate {
                 admitted: address(original),
@@ -269,12 +257,12 @@ mod tests {
             assert_eq!(machines.duplicate(Duration::from_secs(15)), Some(both));
             assert_eq!(machines.duplicate(Duration::from_secs(30)), None);
             assert_eq!(
-                packet(&mut machines, 60, Some(8), copy) == Refused,
+                packet(&mut machines, 60, 8, copy) == Refused,
                 copy != LINK,
                 "the original is off"
             );
             assert_eq!(
-                packet(&mut machines, 61, Some(55), original),
+                packet(&mut machines, 61, 55, original),
                 Unverified,
                 "the original has rebooted"
             );
@@ -284,15 +272,15 @@ mod tests {
     #[test]
     fn a_rebooted_copy_does_not_inherit_the_lease_of_an_unreachable_original() {
         let mut machines = Machines::default();
-        packet(&mut machines, 10, Some(0), LINK);
-        assert_eq!(packet(&mut machines, 13, Some(12), 9), Unverified);
+        packet(&mut machines, 10, 0, LINK);
+        assert_eq!(packet(&mut machines, 13, 12, 9), Unverified);
         assert_eq!(
-            packet(&mut machines, 20, Some(18), 9),
+            packet(&mut machines, 20, 18, 9),
             Unverified,
             "a lease of 30 s is still valid"
         );
         assert_eq!(
-            packet(&mut machines, 80, Some(18), 9),
+            packet(&mut machines, 80, 18, 9),
             Sole,
             "every lease has expired"
         );
@@ -301,17 +289,8 @@ mod tests {
     #[test]
     fn the_configured_address_displaces_an_older_copy() {
         let mut machines = Machines::default();
-        assert_eq!(packet(&mut machines, 10, Some(0), 9), Unverified);
-        assert_eq!(packet(&mut machines, 11, Some(8), LINK), Unverified);
-        assert_eq!(packet(&mut machines, 12, Some(0), 9), Refused);
-    }
-
-    #[test]
-    fn an_older_release_is_judged_by_its_address() {
-        let mut machines = Machines::default();
-        assert_eq!(packet(&mut machines, 1, None, 9), Unverified);
-        packet(&mut machines, 2, Some(0), LINK);
-        assert_eq!(packet(&mut machines, 3, None, 9), Refused);
-        assert_eq!(packet(&mut machines, 3, None, LINK), Sole);
+        assert_eq!(packet(&mut machines, 10, 0, 9), Unverified);
+        assert_eq!(packet(&mut machines, 11, 8, LINK), Unverified);
+        assert_eq!(packet(&mut machines, 12, 0, 9), Refused);
     }
 }

@@ -301,7 +301,7 @@ impl Membership {
     }
 }
 
-/// Returns the stage whose list has the digest `named`. The first release names none and knows only generation 0.
+/// Returns the stage whose list has the digest `named`. A register without a list is of generation 0.
 fn stage_of(change: &VoterChange, named: Option<u64>) -> Option<ChangeStage> {
     match named {
         None => (change.generation() == 1).then_some(ChangeStage::Prepare),

@@ -166,7 +166,7 @@ pub enum PeerMessage {
         incarnation: Incarnation,
     },
     /// The pin that the sender has stored, the version of the pause that asks for one, and whether the sender is the
-    /// pinned primary. Releases up to 0.3.0 cannot decode it.
+    /// pinned primary.
     Pin {
         pin: Pin,
         wish: u64,

@@ -23,7 +23,7 @@ pub struct StoredRegister {
     pub stage: JoinStage,
     /// The number of quorum overrides (`hotspare force`) at the time of writing.
     pub era: u32,
-    /// The digest of the voter list, or `None` if an older release wrote the register.
+    /// The digest of the voter list, or `None` if the register records none.
     pub voters: Option<u64>,
 }
 

@@ -45,9 +45,8 @@ pub enum VoteEvidence {
     Distant {
         ms: u32,
     },
-    /// The voter answers, but it or the candidate runs a release without disk tests. It counts, because a rolling
-    /// upgrade waits for OK between nodes.
-    OlderRelease,
+    /// The voter answers, and the candidate reports no evidence, as for a lock.
+    Assumed,
     /// The voter has not completed a synced write yet.
     #[serde(other)]
     Untested,
@@ -87,7 +86,7 @@ impl VoteEvidence {
     pub fn counts(self, write_limit: Duration) -> bool {
         match self {
             Self::Written { ms } => Duration::from_millis(ms.into()) <= write_limit,
-            Self::OlderRelease => true,
+            Self::Assumed => true,
             Self::WriteFailed { .. }
             | Self::Stalled
             | Self::Unreachable
@@ -115,7 +114,7 @@ pub enum FenceEvidence {
 }
 
 /// What a candidate has observed of the prerequisites for its takeover. `Node` is an ID or a name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence<Node: Ord = NodeId> {
     pub votes: BTreeMap<Node, VoteEvidence>,
     /// Present only in a fence pair.
@@ -123,6 +122,14 @@ pub struct Evidence<Node: Ord = NodeId> {
 }
 
 impl<Node: Ord> Evidence<Node> {
+    /// Returns the evidence for a candidate of which only the `voters` that it reaches are known.
+    pub fn assumed(voters: impl Iterator<Item = Node>) -> Self {
+        Evidence {
+            votes: voters.map(|voter| (voter, VoteEvidence::Assumed)).collect(),
+            fence: Some(FenceEvidence::Passed),
+        }
+    }
+
     /// Converts between node IDs and names.
     pub fn map_nodes<Other: Ord>(&self, convert: impl Fn(&Node) -> Other) -> Evidence<Other> {
         Evidence {

@@ -5,7 +5,7 @@
 //! one lost voter, in which case old and new majorities intersect. A planned change follows [`crate::membership`].
 //!
 //! It answers lease clients that use the same list, or the list without the readmitted voter, because nodes are updated
-//! one at a time. Clients of the first release send no list and are answered until the first planned change.
+//! one at a time.
 
 use crate::fault::{Fault, is_disabled};
 use crate::id::{NodeId, fnv1a};
@@ -74,7 +74,7 @@ impl VoterList {
         self.digest
     }
 
-    /// Returns whether this list equals or may succeed `other`. `None` comes from releases without lists.
+    /// Returns whether this list equals or may succeed `other`. `None` stands for a register that records no list.
     #[must_use]
     pub fn is_compatible(&self, other: Option<u64>) -> bool {
         other.map_or(self.generation == 0, |other| {

@@ -7,7 +7,6 @@ pub mod data;
 mod facts;
 pub mod generated;
 pub mod leases;
-mod legacy;
 pub mod local_data;
 #[cfg(test)]
 mod tests;

@@ -91,20 +91,10 @@ pub fn ensure_key_is_unshared() -> Result {
     )
 }
 
-/// Refuses a change from a release up to 0.3.0, which does not say what cluster it means.
-///
-/// Fails if the machine has several clusters.
-pub fn ensure_unambiguous() -> Result {
-    ensure_single(
-        "tell which cluster to change",
-        "Upgrade hotspare on the node that runs this command.",
-    )
-}
-
 /// The cluster that a request names. Without names and keys, it means the one in [`PATH`].
 #[derive(Clone, Copy)]
 pub struct ClusterSelector<'a> {
-    /// Its name, or both names while it is renamed. Release 0.4.0 sends none.
+    /// Its name, or both names while it is renamed.
     pub names: &'a BTreeSet<String>,
     /// The public keys of its nodes. `setup` sends none, because it has compared the clusters itself.
     pub keys: &'a BTreeSet<String>,
@@ -187,7 +177,7 @@ impl ClusterSelector<'_> {
     }
 
     fn unused_file(&self, installed: &[InstalledCluster]) -> Result<PathBuf> {
-        let message = "it belongs to another cluster\nTo share it, upgrade hotspare on the node that runs this command.";
+        let message = "it belongs to another cluster";
         let name = self
             .names
             .first()
@@ -240,8 +230,8 @@ mod tests {
             ("a local command", "", "", Some("cluster")),
             ("the first", "one", "abw", Some("cluster")),
             ("the second", "two", "cdw", Some("old")),
-            ("release 0.4.0", "", "cdw", Some("old")),
-            ("a stranger with release 0.4.0", "", "efw", None),
+            ("keys alone", "", "cdw", Some("old")),
+            ("a stranger's keys alone", "", "efw", None),
             ("a replaced candidate", "two", "cxw", Some("old")),
             ("a missed new name", "new", "cdw", Some("old")),
             ("a new cluster", "new", "efw", Some("new")),

@@ -7,8 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The receive buffer that is requested, in bytes. The default limit of `net.core.rmem_max` is enough, except for peers
-/// up to 0.4.0, which send a datagram for each report.
+/// The receive buffer that is requested, in bytes. The default limit of `net.core.rmem_max` is enough.
 const RECEIVE_BUFFER: usize = 1 << 20;
 
 /// A daemon's offset from the cluster's base port.

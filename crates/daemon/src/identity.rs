@@ -9,9 +9,10 @@ use hotspare_os::paths::KEY;
 use hotspare_os::paths::SECRET;
 use hotspare_os::prelude::*;
 use hotspare_wire::{Endpoint, HandshakeParameters, Key, Release, Service};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The placeholder that units pass for a missing key (`SetCredential=`).
@@ -182,13 +183,9 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Dur
 /// Returns the versions of `me` and of the nodes that have recently sent a packet to one of `endpoints`. A node whose
 /// daemons differ has the oldest of their versions.
 #[must_use]
-pub fn versions(
-    config: &Config,
-    me: &Node,
-    endpoints: [&Endpoint; 2],
-) -> BTreeMap<String, Option<String>> {
+pub fn versions(config: &Config, me: &Node, endpoints: [&Endpoint; 2]) -> BTreeMap<String, String> {
     let now = Duration::from_nanos(crate::clock::now().boot);
-    let mut oldest = BTreeMap::from([(me.id, Some(Release::CURRENT))]);
+    let mut oldest = BTreeMap::from([(me.id, Release::CURRENT)]);
     for (node, release) in endpoints
         .into_iter()
         .flat_map(|endpoint| endpoint.releases(now))
@@ -198,13 +195,18 @@ pub fn versions(
             .and_modify(|known| *known = release.min(*known))
             .or_insert(release);
     }
-    let named = |(node, release): (NodeId, Option<Release>)| {
-        (
-            config.node_name(node).to_owned(),
-            release.as_ref().map(Release::to_string),
-        )
+    let named = |(node, release): (NodeId, Release)| {
+        (config.node_name(node).to_owned(), release.to_string())
     };
     oldest.into_iter().map(named).collect()
+}
+
+/// Logs that the handshake of `node` was refused as outdated. It is repeated until the upgrade, so this logs only once.
+pub fn log_outdated(config: &Config, node: NodeId) {
+    static LOGGED: Mutex<BTreeSet<NodeId>> = Mutex::new(BTreeSet::new());
+    if LOGGED.lock().is_ok_and(|mut logged| logged.insert(node)) {
+        tracing::error!("{} {}", config.node_name(node), Release::refusal());
+    }
 }
 
 /// Returns the configured voter list.

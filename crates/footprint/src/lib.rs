@@ -101,20 +101,6 @@ fn run(
             json!(paths.iter().map(read).collect::<Result<Vec<_>>>()?)
         }
         FootprintAction::Install { steps } => json!(install(group, steps, scope)?),
-        FootprintAction::Write {
-            path,
-            old,
-            new,
-            content,
-        } => {
-            let step = Replacement {
-                path,
-                old: old.map(|entry| *entry),
-                new: new.map(|entry| *entry),
-                content,
-            };
-            json!(install(group, vec![step], scope)?.first())
-        }
         FootprintAction::List => {
             let (mut tree, _) = tree::read(&tree::list(&group.sync_paths, scope))?;
             tree.versions = versions::of_group(group, scope)?;

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 /// A findings file that has not been rewritten for this long indicates that the monitor is hung.
 pub const STALE_AFTER: Duration = Duration::from_secs(60);
-/// Precedes the health problem in a `state` sentence. Older releases match on this text, so it must not change.
-pub const NOT_WELL: &str = "; not well: ";
 
 /// The severity of a finding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

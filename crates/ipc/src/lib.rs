@@ -98,13 +98,9 @@ fn write_error(path: &Path, error: &io::Error) -> io::Error {
     )
 }
 
-/// The `state` of a node at capacity. Older releases match on this text, so it must not change.
-pub const FULL: &str =
-    "no room here: this node leads as many groups as its `room` allows, and they come first";
-
 /// The [`Trigger`] that is set while a node of an address pair does not hear its peer.
 pub const TAKEOVER: &str = "takeover";
-/// The `state` of a node in maintenance. Older releases match on this text, so it must not change.
+/// Why a node in maintenance is ineligible.
 pub const OUT: &str = "out for maintenance until `hotspare back`";
 
 /// A request on a control socket.
@@ -203,7 +199,7 @@ pub enum ControlRequest {
     Unclaimed {
         group: String,
         what: Vec<String>,
-        /// Addresses that another host also uses. The first release does not accept this field.
+        /// Addresses that another host also uses.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[serde(rename = "rivals")]
         conflicts: Vec<String>,
@@ -228,10 +224,10 @@ pub enum ControlRequest {
         volume: String,
         born: bool,
         fit: bool,
-        /// It has never held data. Releases up to 0.4.0 reject this, and so also count it as unusable.
+        /// It has never held data.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         blank: bool,
-        /// The primary's disk stalls, so it asks for `may_fail_over`. Releases up to 0.6.0 reject this.
+        /// The primary's disk stalls, so it asks for `may_fail_over`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         stalled: bool,
     },
@@ -244,8 +240,7 @@ pub enum ControlRequest {
         #[serde(rename = "wish")]
         set_request: u64,
         set: Vec<String>,
-        /// The checkpoint that all in-sync replicas have stored. Sent only if [`ControlReply::Copies`] had this field,
-        /// because older lease clients reject it.
+        /// The checkpoint that all in-sync replicas have stored.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         noted: Option<u64>,
     },
@@ -376,11 +371,11 @@ pub enum ControlReply {
         /// The checkpoint that the voters have recorded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         noted: Option<u64>,
-        /// A volume is `stalled`, and another node would take over. Releases up to 0.6.0 omit this.
+        /// A volume is `stalled`, and another node would take over.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         may_fail_over: Option<bool>,
     },
-    /// `state` is "starting", followed by "up", "failed" or "unknown" (`node` is unreachable or runs an older release).
+    /// `state` is "starting", followed by "up", "failed" or "unknown" (`node` is unreachable).
     /// `units` lists the starting or failed units, if known.
     Start {
         node: String,

@@ -146,7 +146,7 @@ impl PageWriter {
             lease_term.sent.boot,
             lease_term.sent.raw,
             hotspare_core::time::nanos(lease_term.lease),
-            // The permission names its grant, because an earlier release would leave this word unchanged.
+            // The permission names its grant, because it must not outlast that grant.
             if lease_term.may_suspend {
                 lease_term.sent.boot
             } else {

@@ -215,7 +215,7 @@ fn status_format() {
         "addresses":["192.0.2.10/24@eth0"],"units":["nginx.service"],"copies":[],"if_this_node_died":"b","why":"c"}],
         "fences":[{"node":"beta","shooting":false,"tried_s":5,"wrong":["d"]}]}"#;
     let read: ControlReply =
-        serde_json::from_str(text).expect("a daemon of the first release is understood");
+        serde_json::from_str(text).expect("the optional fields may be missing");
     let ControlReply::Status(status) = &read else {
         panic!("{read:?}")
     };
@@ -240,7 +240,6 @@ fn preserved<T: Serialize + DeserializeOwned>(text: &str) {
 
 #[test]
 fn voter_status_format() {
-    // 0.1.0
     preserved::<ClusterStatus>(
         r#"{"cluster":"demo","node":"witness","groups":[{"name":"a","joining":"fresh","waits_for":["alpha"]},
         {"name":"b","epoch":3,"recorded":"alpha","holder":null,"left_ms":null,"quarantine":true}]}"#,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// The comment that identifies hotspare's firewall rules.
 pub const MARK: &str = "hotspare";
 const UNIT: &str = "nftables.service";
-/// Debian's ruleset. Earlier releases wrote to it even if the service loaded another.
+/// Debian's ruleset. It may have our rules even if the service now loads another.
 const DEFAULT: &str = "/etc/nftables.conf";
 
 /// Returns the file that nftables.service loads, unless NixOS generates it.

@@ -141,7 +141,7 @@ mod tests {
         );
         assert!(
             old.includes(&ConfigState::default()),
-            "an earlier release has no revisions"
+            "a blank node has no revisions"
         );
     }
 }

@@ -539,14 +539,12 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Returns the `sync-path` files and the programs of each node. A release before 0.6.0 has neither.
+/// Returns the `sync-path` files and the programs of each node.
 fn list_trees(group: &Group) -> Result<BTreeMap<&str, Tree>> {
     let mut trees = BTreeMap::new();
     for node in &group.candidates {
-        match Node::ssh(node).footprint(&group.name, FootprintAction::List, None) {
-            Err(error) if error.exit == Exit::Usage => return Ok(BTreeMap::new()),
-            tree => trees.insert(node.as_str(), tree?),
-        };
+        let tree = Node::ssh(node).footprint(&group.name, FootprintAction::List, None)?;
+        trees.insert(node.as_str(), tree);
     }
     Ok(trees)
 }

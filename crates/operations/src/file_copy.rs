@@ -12,7 +12,7 @@ use hotspare_protocol::footprint::{
     Accepted, Agreed, Entries, Footprint, FootprintAction, Preview, Replacement, Tree,
 };
 use hotspare_protocol::volume::{Account, Accounts};
-use hotspare_remote::{Node, RemoteError};
+use hotspare_remote::Node;
 use hotspare_ui::detail;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,19 +150,11 @@ impl FileCopy {
         self.add(node, steps)
     }
 
-    fn request<T: DeserializeOwned>(
-        &self,
-        node: &str,
-        action: FootprintAction,
-    ) -> Result<T, RemoteError> {
-        Node::ssh(node).footprint(&self.group.name, action, self.draft.as_deref())
-    }
-
     fn call<T: DeserializeOwned>(&self, node: &str, action: FootprintAction) -> Result<T> {
-        Ok(self.request(node, action)?)
+        Ok(Node::ssh(node).footprint(&self.group.name, action, self.draft.as_deref())?)
     }
 
-    /// Plans to create the accounts that `node` lacks for the service and for `tree`. A release before 0.7.0 cannot.
+    /// Plans to create the accounts that `node` lacks for the service and for `tree`.
     fn add_accounts(&mut self, node: &str, tree: &Tree) -> Result<Accounts> {
         let entries = tree.entries.values().chain(tree.parents.values());
         let owners = entries.flat_map(|it| {
@@ -174,19 +166,14 @@ impl FileCopy {
         let describe = FootprintAction::Accounts {
             owners: owners.collect(),
         };
-        let missing = self.request(&self.source, describe).and_then(|accounts| {
-            self.request(
-                node,
-                FootprintAction::CreateAccounts {
-                    accounts,
-                    dry_run: true,
-                },
-            )
-        });
-        let missing: Accounts = match missing {
-            Err(error) if error.exit == Exit::Usage => Accounts::default(),
-            result => result?,
-        };
+        let accounts = self.call(&self.source, describe)?;
+        let missing: Accounts = self.call(
+            node,
+            FootprintAction::CreateAccounts {
+                accounts,
+                dry_run: true,
+            },
+        )?;
         let users = missing.users.keys().map(|it| format!("user {it}"));
         let names =
             Vec::from_iter(users.chain(missing.groups.keys().map(|it| format!("group {it}"))));
@@ -216,10 +203,7 @@ impl FileCopy {
                 entry.group = "root".into();
             }
         }
-        let obstacles: Vec<String> = match self.request(node, FootprintAction::Obstacles { tree }) {
-            Err(error) if error.exit == Exit::Usage => Vec::new(), // a release before 0.6.0
-            result => result?,
-        };
+        let obstacles: Vec<String> = self.call(node, FootprintAction::Obstacles { tree })?;
         self.problems
             .extend(obstacles.iter().map(|it| format!("{node}: {it}")));
         Ok(())
@@ -273,36 +257,7 @@ impl FileCopy {
         if paths.is_empty() {
             return Ok(Vec::new());
         }
-        let read_one = |path| self.call(&self.source, FootprintAction::Read { path });
-        let all = FootprintAction::ReadAll {
-            paths: paths.clone(),
-        };
-        match self.request(&self.source, all) {
-            Err(error) if error.exit == Exit::Usage => paths.into_iter().map(read_one).collect(),
-            result => Ok(result?),
-        }
-    }
-
-    /// Installs a change, and returns its backups. An earlier release takes one step at a time.
-    fn install(&self, node: &str, steps: &[Replacement]) -> Result<Vec<String>> {
-        let all = FootprintAction::Install {
-            steps: steps.into(),
-        };
-        match self.request(node, all) {
-            Err(error) if error.exit == Exit::Usage => {}
-            result => return Ok(result?),
-        }
-        let mut backups = Vec::new();
-        for step in steps.iter().cloned() {
-            let write = FootprintAction::Write {
-                path: step.path,
-                old: step.old.map(Box::new),
-                new: step.new.map(Box::new),
-                content: step.content,
-            };
-            backups.extend(self.call::<Option<String>>(node, write)?);
-        }
-        Ok(backups)
+        self.call(&self.source, FootprintAction::ReadAll { paths })
     }
 
     pub fn run(&self) -> Result {
@@ -317,8 +272,13 @@ impl FileCopy {
             )?;
         }
         for (node, steps) in &self.changes {
-            let backups = self
-                .install(node, steps)
+            let backups: Vec<String> = self
+                .call(
+                    node,
+                    FootprintAction::Install {
+                        steps: steps.clone(),
+                    },
+                )
                 .help("Correct the cause, and repeat the command.")?;
             if !detail::is_shown() && backups.len() > 1 {
                 say!("{node}: the previous files are kept in {FOOTPRINT_STATE}/backup");

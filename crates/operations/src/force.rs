@@ -467,7 +467,7 @@ pub(crate) fn abandon(
 /// Writes the next override, which declares the nodes in `lost` lost, to the configuration file.
 fn write_override(config: &Config, lost: &[String], reason: &str) -> Result<QuorumOverride> {
     let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
-    // Earlier releases let an operator delete a finished override. The upper half of an epoch still counts it.
+    // A stored file may lack a finished override. The upper half of an epoch still counts it.
     let groups = hotspare_node::active::voter_status()
         .into_iter()
         .flat_map(|status| status.groups);

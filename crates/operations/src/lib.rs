@@ -7,7 +7,6 @@ mod file_copy;
 pub mod force;
 #[cfg(test)]
 mod interruption_tests;
-mod legacy;
 pub mod maintenance;
 pub mod members;
 pub mod pause;

@@ -126,20 +126,12 @@ fn obstacle(config: &Config, status: &NodeStatus) -> Option<String> {
             .candidates
             .iter()
             .filter(|node| node.name != status.node)
-            .find_map(|node| {
-                if node.silent_ms.is_none_or(|ms| ms > group.lease_ms) {
-                    return Some(format!(
-                        "{} is unreachable, so it cannot promise not to take over",
-                        node.name
-                    ));
-                }
-                let is_old = status.versions.get(&node.name).is_some_and(Option::is_none);
-                is_old.then(|| {
-                    format!(
-                        "{} runs release 0.3.0 or earlier\nUpgrade it first.",
-                        node.name
-                    )
-                })
+            .find(|node| node.silent_ms.is_none_or(|ms| ms > group.lease_ms))
+            .map(|node| {
+                format!(
+                    "{} is unreachable, so it cannot promise not to take over",
+                    node.name
+                )
             })
     })
 }
@@ -173,7 +165,7 @@ mod tests {
             include_str!("../../../kdl-examples/three-node.kdl"),
         )
         .unwrap();
-        let check = |holder: &str, silent_ms, version: Option<&str>| {
+        let check = |holder: &str, silent_ms| {
             let group = GroupStatus {
                 name: "default".into(),
                 holder: Some(holder.into()),
@@ -185,18 +177,15 @@ mod tests {
                 }],
                 ..GroupStatus::default()
             };
-            let versions = [("beta".to_owned(), version.map(str::to_owned))].into();
             let status = NodeStatus {
                 node: "alpha".into(),
                 groups: vec![group],
-                versions,
                 ..NodeStatus::default()
             };
             obstacle(&config, &status).unwrap_or_default()
         };
-        assert_eq!(check("alpha", Some(10), Some("0.4.0")), "");
-        assert!(check("gamma", Some(10), Some("0.4.0")).contains("not a voter"));
-        assert!(check("alpha", Some(5000), Some("0.4.0")).contains("unreachable"));
-        assert!(check("alpha", Some(10), None).contains("Upgrade"));
+        assert_eq!(check("alpha", Some(10)), "");
+        assert!(check("gamma", Some(10)).contains("not a voter"));
+        assert!(check("alpha", Some(5000)).contains("unreachable"));
     }
 }

@@ -89,12 +89,7 @@ fn nodes_with_own_key(hosts: &'static dyn Hosts, config: &Config) -> Result<Vec<
     };
     let mut names = Vec::new();
     for name in config.active_nodes().map(|node| &node.name) {
-        if hosts
-            .node(name)
-            .facts(&request)?
-            .clusters
-            .is_some_and(|all| all.len() > 1)
-        {
+        if hosts.node(name).facts(&request)?.clusters.len() > 1 {
             say!("{name} keeps its key, because it also votes in another cluster.");
         } else {
             names.push(name.clone());

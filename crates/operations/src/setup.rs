@@ -60,7 +60,7 @@ pub fn run(args: Setup) -> Result<Exit> {
     }
     let mut all = gather_facts(options)?;
     options.follow_existing_group(&all);
-    copy::resolve_source(options, &all)?;
+    copy::resolve_source(options)?;
     if proposal::offer(options, &all)? {
         for (name, facts) in &mut all {
             *facts = Node::ssh(name).facts(&options.facts_request())?;
@@ -133,7 +133,7 @@ fn create(
     }
     let draft = options.with_volume(draft)?;
     if parse(&draft).is_ok() {
-        copy::plan(options, &all, &draft)?;
+        copy::plan(options, &draft)?;
     }
     let SetupOptions {
         args, preparation, ..

@@ -474,17 +474,8 @@ impl LockedVoters {
             .map(|(name, _)| name)
             .chain(target.witnesses.keys())
         {
-            match self.rollout.hosts.call(name, &NodeRequest::VoterStatus) {
-                Err(error) if error.exit == Exit::Usage => {
-                    problems.push(format!(
-                        "{name} runs an earlier release that cannot change voters; upgrade it first"
-                    ));
-                }
-                result => problems.extend(
-                    result
-                        .err()
-                        .map(|error| format!("{name}: {}", error.reason)),
-                ),
+            if let Err(error) = self.rollout.hosts.call(name, &NodeRequest::VoterStatus) {
+                problems.push(format!("{name}: {}", error.reason));
             }
         }
 

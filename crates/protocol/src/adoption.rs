@@ -16,8 +16,6 @@ pub fn adoption_mark(group: &str) -> String {
 /// The cluster software that a node has before hotspare.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Predecessor {
-    /// Release 0.6.0 sends keepalived's configuration here.
-    pub keepalived: Option<String>,
     /// A keepalived that runs VRRP or starts at boot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vrrp: Option<Keepalived>,

@@ -4,11 +4,11 @@ use hotspare_core::joining::JoinStage;
 use hotspare_daemon::{clock, clusters, identity};
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 use hotspare_os::prelude::*;
+use hotspare_wire::Release;
 use ipnetwork::IpNetwork;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::SockaddrStorage;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub struct Facts {
     /// The public key, if the host has one.
     pub key: Option<String>,
     pub version: String,
-    /// The keywords that it can parse. Releases up to 0.4.0 list none.
+    /// The keywords that it can parse.
     #[serde(default)]
     pub keywords: Vec<String>,
     /// Unix time in seconds.
@@ -36,8 +36,9 @@ pub struct Facts {
     /// The installed configuration, and whether the daemons are running.
     pub text: Option<String>,
     pub runs: bool,
-    /// The configurations of all its clusters. `None` from releases that apply every request to `cluster.kdl`.
-    pub clusters: Option<Vec<String>>,
+    /// The configurations of all its clusters.
+    #[serde(default)]
+    pub clusters: Vec<String>,
     /// The host's registers, if it has any, record no lease term. Leaving the cluster then loses nothing.
     #[serde(default)]
     pub knows_no_primary: bool,
@@ -49,13 +50,8 @@ pub struct Facts {
     /// The active units with their triggers and dependents.
     #[serde(default)]
     pub running: Vec<String>,
-    /// For each unit and implicit member, the local directories in which it has files open for writing.
-    #[serde(default)]
-    pub written: BTreeMap<String, BTreeSet<String>>,
     /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
-    /// The active firewall. Release 0.2.0 reads it.
-    pub firewall: Option<String>,
     /// Requested floating addresses that are already in use.
     pub taken: Vec<String>,
     /// Why the units cannot be suspended.
@@ -77,7 +73,7 @@ impl Facts {
             networks: local_networks()
                 .map(|(interface, net)| (interface, net.to_string()))
                 .collect(),
-            clusters: Some(clusters::texts()),
+            clusters: clusters::texts(),
             knows_no_primary: voter.map_or_else(
                 || !clusters::has_registers(file, registers),
                 knows_no_primary,
@@ -86,8 +82,9 @@ impl Facts {
         })
     }
 
-    pub fn knows(&self, keyword: &str) -> bool {
-        self.keywords.iter().any(|known| known == keyword)
+    /// Returns whether the host's release is too old to be a node.
+    pub fn is_outdated(&self) -> bool {
+        Release::from_text(&self.version).is_none_or(|release| release < Release::OLDEST)
     }
 
     pub fn networks(&self) -> Vec<(&str, IpNetwork)> {
@@ -144,5 +141,25 @@ fn ip(address: SockaddrStorage) -> Option<IpAddr> {
     match address.as_sockaddr_in() {
         Some(v4) => Some(v4.ip().into()),
         None => Some(address.as_sockaddr_in6()?.ip().into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_below_the_floor_is_outdated() {
+        let is_outdated = |version: &str| {
+            Facts {
+                version: version.into(),
+                ..Facts::default()
+            }
+            .is_outdated()
+        };
+        assert_eq!(
+            ["", "0.6.9", "0.10.0", env!("CARGO_PKG_VERSION")].map(is_outdated),
+            [true, true, false, false]
+        );
     }
 }

@@ -31,20 +31,13 @@ pub enum FootprintAction {
     Read {
         path: String,
     },
-    /// Like `Read`, for several files. Release 0.6.0 lacks it.
+    /// Like `Read`, for several files.
     ReadAll {
         paths: Vec<String>,
     },
-    /// Makes a change completely or not at all, and returns the paths of the backups. Release 0.6.0 lacks it.
+    /// Makes a change completely or not at all, and returns the paths of the backups.
     Install {
         steps: Vec<Replacement>,
-    },
-    /// Installs a change of one step, and returns the path of the backup.
-    Write {
-        path: String,
-        old: Option<Box<Entry>>,
-        new: Option<Box<Entry>>,
-        content: String,
     },
     Accept {
         accepted: Accepted,
@@ -55,16 +48,16 @@ pub enum FootprintAction {
     Obstacles {
         tree: Tree,
     },
-    /// Returns these [`Accounts`], and the others that the group uses. Read-only. Release 0.6.0 lacks it.
+    /// Returns these [`Accounts`], and the others that the group uses. Read-only.
     Accounts {
         owners: BTreeSet<Account>,
     },
-    /// Creates the accounts that are missing, and returns them. Release 0.6.0 lacks it.
+    /// Creates the accounts that are missing, and returns them.
     CreateAccounts {
         accounts: Accounts,
         dry_run: bool,
     },
-    /// Returns when each path was modified, in seconds since 1970. Read-only. Release 0.6.0 lacks it.
+    /// Returns when each path was modified, in seconds since 1970. Read-only.
     Modified {
         paths: Vec<String>,
     },

@@ -10,7 +10,7 @@ use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A request as it is sent. Earlier releases omit the recipient and ignore it.
+/// A request as it is sent.
 #[derive(Serialize, Deserialize)]
 pub struct Envelope {
     #[serde(flatten)]
@@ -270,23 +270,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases_with_and_without_a_recipient_understand_each_other() {
-        for request in [
-            NodeRequest::Apply,
-            NodeRequest::Listen {
-                token: u64::MAX,
-                tcp_ports: vec![1],
-            },
-        ] {
-            let old: Envelope =
-                serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();
-            assert!(old.request == request && old.recipient.is_none());
-            let new = serde_json::to_string(&Envelope {
-                recipient: Some(Recipient::default()),
-                ..old
-            })
-            .unwrap();
-            assert_eq!(serde_json::from_str::<NodeRequest>(&new).unwrap(), request);
-        }
+    fn a_request_without_a_recipient_is_refused() {
+        let recipient =
+            |text| Recipient::require(serde_json::from_str::<Envelope>(text).unwrap().recipient);
+        assert!(recipient(r#"{"op":"apply","recipient":{}}"#).is_ok());
+        let refusal = recipient(r#"{"op":"apply"}"#).unwrap_err().to_string();
+        assert!(refusal.contains("runs a release before"), "{refusal}");
     }
 }

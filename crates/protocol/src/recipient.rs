@@ -5,6 +5,7 @@ use hotspare_config::Config;
 use hotspare_daemon::clusters::ClusterSelector;
 use hotspare_daemon::identity::{self, format_public_key};
 use hotspare_os::prelude::*;
+use hotspare_wire::Release;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -23,6 +24,11 @@ pub struct Recipient {
 }
 
 impl Recipient {
+    /// Refuses a request that names no recipient, which only an outdated command sends.
+    pub fn require(recipient: Option<Recipient>) -> Result<Recipient> {
+        recipient.ok_or_else(|| failure!(No, "the calling node {}", Release::refusal()))
+    }
+
     pub fn selector(&self) -> ClusterSelector<'_> {
         ClusterSelector {
             names: &self.cluster_names,

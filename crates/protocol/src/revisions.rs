@@ -15,7 +15,7 @@ pub const REVISIONS_MAX: usize = 100;
 pub struct Revision {
     pub number: u64,
     pub digest: String,
-    /// The digest of the settings. `None` from releases up to 0.4.0.
+    /// The digest of the settings. A stored revision may lack it.
     pub settings: Option<u64>,
     /// In Unix seconds.
     pub time: u64,
@@ -39,7 +39,7 @@ pub struct ConfigState {
     pub active: String,
     /// The content of the file, if it has been edited since it was applied.
     pub edit: Option<String>,
-    /// Oldest first. The last one is active. Empty on a node that runs an earlier release.
+    /// Oldest first. The last one is active.
     pub revisions: Vec<Revision>,
 }
 

@@ -1,4 +1,4 @@
-//! How a standalone witness decodes requests and encodes replies. Its released format differs slightly from the agent's.
+//! How a standalone witness decodes requests and encodes replies. Its format differs slightly from the agent's.
 
 use crate::recipient::Recipient;
 use crate::{NodeReply, NodeRequest};
@@ -6,13 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The fields of replies that a standalone witness does not send.
-const OMITTED: [&str; 5] = [
-    "default_interfaces",
-    "edit",
-    "firewall",
-    "running",
-    "written",
-];
+const OMITTED: [&str; 4] = ["default_interfaces", "edit", "firewall", "running"];
 
 /// A request line, which may come from a later release.
 #[derive(Deserialize)]
@@ -133,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_keep_their_released_bytes() {
+    fn replies_keep_their_bytes() {
         assert_eq!(
             encode(&NodeReply::ConfigState(Default::default())),
             r#"{"active":"","is":"config-state","revisions":[]}"#

@@ -1,7 +1,7 @@
 //! The framing of a request on the standard streams of `hotspare node`.
 //!
-//! `hotspare node` sends a greeting and then keepalives on standard error, which leaves its replies as earlier releases
-//! expect them. Those releases send neither.
+//! `hotspare node` sends a greeting and then keepalives on standard error, and its replies on standard output. A
+//! standalone witness sends only replies.
 
 use hotspare_daemon::say;
 use std::io::{self, BufRead, Read};

@@ -165,7 +165,7 @@ pub struct ImageFacts {
 /// One rsync run of a data migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyPass {
-    /// Set unless this is the first pass of a command, which compares all files. Release 0.3.0 reads it as a time.
+    /// Set unless this is the first pass of a command, which compares all files.
     pub since: Option<u64>,
     /// The service is stopped, and the copy must be exact.
     pub last: bool,
@@ -243,7 +243,7 @@ pub struct UserEntry {
 /// A service's data and configuration on one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DataFacts {
-    /// The number of data directories that were inspected. Earlier releases support only one.
+    /// The number of data directories that were inspected. Only a peer of the oldest supported release reads it.
     #[serde(default)]
     pub directories: usize,
     /// Their disk usage.

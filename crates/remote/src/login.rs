@@ -24,7 +24,7 @@ const SSH_FAILED: i32 = 255;
 /// With `-k`, sudo always consumes the first line of input, so the password never reaches hotspare.
 const SUDO_WITH_PASSWORD: [&str; 3] = ["-S", "-k", "--prompt="];
 /// sudo-rs reads its input through a buffer and discards what follows the password in it. This many spaces, a full
-/// pipe, keep the request out of that buffer. Every release skips them, whereas not every release sends a greeting.
+/// pipe, keep the request out of that buffer. Waiting for a greeting would not do, as a standalone witness sends none.
 const PASSWORD_PADDING: usize = 64 << 10;
 /// The time for a login on a terminal, where ssh may ask for a passphrase. It equals sshd's `LoginGraceTime`.
 const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,7 +37,7 @@ pub struct Login {
     /// The user who ran this command with sudo, if ssh runs with that user's keys.
     invoker: Option<Invoker>,
     password: Option<String>,
-    /// Whether the node's release sends a greeting and checks the recipient of a request.
+    /// Whether the node sends a greeting, which a standalone witness does not.
     pub greets: bool,
 }
 

@@ -21,8 +21,6 @@ pub struct Registry {
     cluster_names: BTreeSet<String>,
     /// The keys of the machines that this command sets up. They replace the configured ones.
     identified: BTreeMap<String, BTreeSet<String>>,
-    /// The nodes that are a candidate of some group.
-    candidates: BTreeSet<String>,
     /// The cluster that `setup` has chosen on each machine, in place of the configured one. `None` is `cluster.kdl`.
     chosen: BTreeMap<String, Option<String>>,
     /// The directories of ssh's control sockets, by the uid that owns them.
@@ -59,9 +57,6 @@ pub fn register(config: &Config) {
             .or_default()
             .insert(identity::format_public_key(&node.key));
         registry.cluster_names.insert(config.cluster.clone());
-        registry
-            .candidates
-            .extend(config.groups_of(&node.name).map(|_| node.name.clone()));
     }
 }
 
@@ -105,10 +100,6 @@ pub fn choose_cluster(name: &str, cluster: Option<String>) {
     registry().chosen.insert(name.into(), cluster);
 }
 
-pub fn is_candidate(name: &str) -> bool {
-    registry().candidates.contains(name)
-}
-
 /// Records a key that node `name` has generated.
 pub fn add_key(name: &str, key: &str) {
     let mut registry = registry();
@@ -120,15 +111,6 @@ pub fn add_key(name: &str, key: &str) {
             .or_default()
             .insert(key.into()),
     };
-}
-
-/// Checks whether `host` is the host name of a node other than `name`.
-pub fn is_other_node(host: &str, name: &str) -> bool {
-    !is_host_name_of(host, name)
-        && registry()
-            .configured
-            .keys()
-            .any(|other| is_host_name_of(host, other))
 }
 
 /// Makes the machine that was found at `destination`, with this key, the node `name`.

@@ -6,12 +6,13 @@ use super::login::{self, Login};
 use super::node::from_json;
 use super::{Hosts, registry};
 use crate::interrupts::shield;
-use hotspare_config::{Config, PATH, PORT_DEFAULT};
+use hotspare_config::PORT_DEFAULT;
 use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
-use hotspare_protocol::recipient::{Recipient, wrong_machine};
+use hotspare_protocol::recipient::Recipient;
 use hotspare_protocol::transport::READY;
 use hotspare_protocol::{Envelope, Facts, NodeReply, NodeRequest};
+use hotspare_wire::Release;
 use std::sync::mpsc::{Sender, channel};
 
 /// Runs a request on node `name` and returns its reply.
@@ -53,7 +54,7 @@ pub fn witness_facts(
     facts: Facts,
     request: &NodeRequest,
 ) -> Result<Facts, RemoteError> {
-    if facts.clusters.as_ref().is_none_or(Vec::is_empty) {
+    if facts.clusters.is_empty() {
         return Ok(facts);
     }
     hosts.node(name).facts(request)
@@ -74,8 +75,7 @@ pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteErr
 }
 
 fn log_in(name: &str) -> Result<Login, RemoteError> {
-    login::establish(name, |login| verify_earlier_release(login, name))
-        .map_err(|error| error.on(name))
+    login::establish(name, |login| verify_release(login, name)).map_err(|error| error.on(name))
 }
 
 fn send(
@@ -99,10 +99,9 @@ fn send(
     })
 }
 
-/// Fails if a machine whose release ignores the recipient of a request is another node of the cluster, or would
-/// apply the request to another cluster.
-fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> {
-    if login.greets && (registry::is_candidate(name) || login::is_local(name)) {
+/// Asks a machine that does not greet for its version. It is a standalone witness, or too old to check the recipient.
+fn verify_release(login: &Login, name: &str) -> Result<(), RemoteError> {
+    if login.greets {
         return Ok(());
     }
 
@@ -111,37 +110,13 @@ fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> 
         addresses: Vec::new(),
         port: PORT_DEFAULT,
     };
-    match send(login.clone(), name, Recipient::default(), &request)?.finish() {
-        Ok(NodeReply::Facts(facts))
-            if !login.greets && registry::is_other_node(&facts.host, name) =>
-        {
-            Err(RemoteError::refused(wrong_machine(name, &facts.host)))
-        }
-        Ok(NodeReply::Facts(facts))
-            if facts.clusters.is_none() && has_other_cluster(&facts, name) =>
-        {
-            let reason = "it also votes in another cluster, which its release cannot tell from this \
-                 one\nUpgrade it first.";
-            Err(RemoteError::refused(reason.into()))
-        }
-        result => result.map(drop),
-    }
+    send(login.clone(), name, Recipient::default(), &request)?
+        .finish()
+        .map(drop)
 }
 
-/// Returns whether the `cluster.kdl` of node `name` is not the file with which it takes part in this cluster.
-fn has_other_cluster(facts: &Facts, name: &str) -> bool {
-    let Some(text) = &facts.text else {
-        return facts.runs && !registry::is_candidate(name);
-    };
-    Config::parse(PATH, text).is_ok_and(|config| {
-        !registry::recipient(name)
-            .selector()
-            .matches(&config, Some(name))
-    })
-}
-
-/// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node runs a
-/// release without this request.
+/// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node does not
+/// support it, as shared and standalone witnesses do not support sessions.
 pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
     let login = log_in(name)?;
     let mut call = shield(|| send(login, name, registry::recipient(name), request))?;
@@ -204,6 +179,9 @@ impl PendingCall {
             .unwrap_or_default();
         match serde_json::from_str(last) {
             Ok(NodeReply::Refused { reason }) => Err(RemoteError::refused(reason)),
+            Ok(NodeReply::Facts(facts)) if facts.is_outdated() => {
+                Err(RemoteError::refused(format!("it {}", Release::refusal())))
+            }
             Ok(reply) => {
                 let more = stdout
                     .lines()

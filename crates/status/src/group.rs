@@ -1,7 +1,7 @@
 //! The state of a group, merged from the replies of the local arbiter and lease client.
 
 use super::absence::Absence;
-use super::legacy;
+use super::failure;
 use crate::explanation::Explanation;
 use CandidateCondition::{Incomplete, Primary, Ready, Starting, Stopping, Unready};
 use hotspare_config::{Config, Group};
@@ -27,7 +27,7 @@ pub struct CandidateState {
     pub condition: Option<CandidateCondition>,
     /// The node's own description of its state.
     pub state: String,
-    /// The node's problems; `None` if it runs an older release.
+    /// The node's problems; `None` until its report arrives.
     pub reasons: Option<Vec<Reason>>,
     pub evidence: Option<Evidence<String>>,
     pub paused: bool,
@@ -228,7 +228,7 @@ pub fn facts(config: &Config, groups: &[GroupState]) -> ClusterFacts {
 }
 
 impl CandidateState {
-    /// Treats missing reasons as a fault, for a node whose release reports them together with its evidence.
+    /// Treats missing reasons as a fault.
     pub fn require_reasons(&mut self) {
         if matches!(self.condition, Some(Ready | Primary)) {
             self.lacks_report = self.reasons.is_none();
@@ -251,7 +251,7 @@ impl CandidateState {
         match (&self.failed, self.condition) {
             (Some(failed), _) => format!(
                 "{} failed on {}",
-                legacy::failed_subject(&failed.what),
+                failure::failed_subject(&failed.what),
                 self.name
             )
             .into(),
@@ -266,11 +266,9 @@ impl CandidateState {
         }
     }
 
-    /// Returns the node's problems, whichever release it runs.
+    /// Returns the node's problems.
     pub fn reasons(&self) -> Vec<Reason> {
-        self.reasons
-            .clone()
-            .unwrap_or_else(|| legacy::reasons(self.condition, &self.state))
+        self.reasons.clone().unwrap_or_default()
     }
 
     /// Returns the reasons that are more than advice.
@@ -281,11 +279,11 @@ impl CandidateState {
             .collect()
     }
 
-    /// Returns the node's evidence for a takeover, whichever release it runs.
+    /// Returns the node's evidence for a takeover. Until its report arrives, the voters that it reaches stand in.
     pub fn evidence(&self) -> Evidence<String> {
         self.evidence
             .clone()
-            .unwrap_or_else(|| legacy::evidence(self.voters.as_deref().unwrap_or_default()))
+            .unwrap_or_else(|| Evidence::assumed(self.voters.iter().flatten().cloned()))
     }
 
     /// Returns the voters that answer this node, but do not renew its lease, or do so too late.

@@ -11,9 +11,9 @@ mod absence;
 pub mod assessment;
 pub mod doctor;
 pub mod explanation;
+pub mod failure;
 pub mod forecast;
 pub mod group;
-pub mod legacy;
 pub mod metrics;
 pub mod notify;
 #[cfg(test)]

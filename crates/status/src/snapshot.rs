@@ -60,7 +60,7 @@ pub struct Details {
     /// The notes of commands that have not finished.
     pub unfinished: Vec<String>,
     /// The result of [`Snapshot::local_versions`].
-    pub local_versions: BTreeSet<Option<String>>,
+    pub local_versions: BTreeSet<String>,
 }
 
 /// The state of the links to one node.
@@ -279,9 +279,7 @@ impl Snapshot {
         let mut state = GroupState::merge(group, &self.me, voter, here)?;
 
         for node in &mut state.candidates {
-            if !self.may_lack_reasons(&node.name) {
-                node.require_reasons();
-            }
+            node.require_reasons();
             if node.condition.is_none() {
                 node.absence = absence::explain(self, &node.name, Port::Lease);
             }
@@ -319,14 +317,14 @@ impl Snapshot {
         })
     }
 
-    /// Returns the versions that the local daemons know. `None` stands for a release up to 0.3.0.
-    pub fn versions(&self) -> impl Iterator<Item = (&String, &Option<String>)> {
+    /// Returns the versions that the local daemons know.
+    pub fn versions(&self) -> impl Iterator<Item = (&String, &String)> {
         let of_lease_client = self.leased.iter().flat_map(|status| &status.versions);
         of_lease_client.chain(self.voter().into_iter().flat_map(|status| &status.versions))
     }
 
-    /// Returns the versions of the local daemons that answered. Since 0.4.0, a reply always has its own node's version.
-    pub fn local_versions(&self) -> BTreeSet<Option<String>> {
+    /// Returns the versions of the local daemons that answered.
+    pub fn local_versions(&self) -> BTreeSet<String> {
         let of_lease_client = self
             .leased
             .iter()
@@ -334,16 +332,9 @@ impl Snapshot {
         let of_arbiter = self.voter().map(|status| status.versions.get(&status.node));
         of_lease_client
             .chain(of_arbiter)
-            .map(|version| version.and_then(Option::clone))
+            .flatten()
+            .cloned()
             .collect()
-    }
-
-    /// Returns whether `node` or the local daemons run an older release.
-    fn may_lack_reasons(&self, node: &str) -> bool {
-        self.versions().next().is_none()
-            || self
-                .versions()
-                .any(|(name, version)| name == node && version.is_none())
     }
 
     /// Returns the other nodes' replica units of the groups that are primary here, each with its group.

@@ -338,7 +338,6 @@ fn the_continuation_of_a_note_is_indented() {
 fn healthy_group_is_ok() {
     let mut snapshot = healthy();
     observe(&mut snapshot, "beta", [Some(false); 2]); // These refer to a former primary.
-    report(&mut snapshot, 0).state = "structured reasons take precedence; not well: ".into();
     report(&mut snapshot, 0).moved = Some(Takeover {
         from: "beta".into(),
         ms: 60_000,
@@ -357,45 +356,26 @@ last takeover  00:00:40 beta -> alpha, units started within 0.9 s
 }
 
 #[test]
-fn only_an_older_release_is_ok_without_its_reasons() {
+fn no_candidate_is_ok_without_its_reasons() {
     for (candidate, name) in ["alpha", "beta"].into_iter().enumerate() {
-        for (version, expected) in [
-            (Some("0.4.0"), Protection::Unprotected),
-            (None, Protection::Protected),
-        ] {
-            let mut snapshot = healthy();
-            snapshot
-                .leased
-                .as_mut()
-                .unwrap()
-                .versions
-                .insert(name.into(), version.map(str::to_owned));
-            report(&mut snapshot, candidate).reasons = None;
-            report(&mut snapshot, candidate).evidence = None;
-            assert_eq!(
-                assess(&snapshot).grade(),
-                expected,
-                "{name} with {version:?}"
-            );
+        let mut snapshot = healthy();
+        report(&mut snapshot, candidate).reasons = None;
+        report(&mut snapshot, candidate).evidence = None;
+        assert_eq!(assess(&snapshot).grade(), Protection::Unprotected, "{name}");
 
-            // The lease client may have the report that a restarted arbiter lacks.
-            let line = CandidateSummary {
-                name: name.into(),
-                reasons: Some(Vec::new()),
-                ..CandidateSummary::default()
-            };
-            local_group(&mut snapshot).candidates = vec![line];
-            assert_eq!(
-                assess(&snapshot).grade(),
-                Protection::Protected,
-                "{name} with {version:?}"
-            );
-        }
+        // The lease client may have the report that a restarted arbiter lacks.
+        let line = CandidateSummary {
+            name: name.into(),
+            reasons: Some(Vec::new()),
+            ..CandidateSummary::default()
+        };
+        local_group(&mut snapshot).candidates = vec![line];
+        assert_eq!(assess(&snapshot).grade(), Protection::Protected, "{name}");
     }
 }
 
 #[test]
-fn json_keeps_its_released_values() {
+fn json_keeps_its_values() {
     let mut snapshot = healthy();
     report(&mut snapshot, 0).moved = Some(Takeover {
         from: "beta".into(),

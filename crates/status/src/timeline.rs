@@ -2,7 +2,6 @@
 
 pub mod page;
 
-use crate::legacy;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::message_id as id;
 use hotspare_daemon::say_error;
@@ -19,13 +18,13 @@ const STOPPED: &str = "9d1aaa27d60140bd96365438aad20286";
 const FAILED: &str = "be02cf6855d2428ba40df7e9d022f03d";
 /// Maximum number of records read from each node.
 const RECORDS: &str = "5000";
-/// The first event of a failover that the old primary did not log. Earlier Cockpit pages match on this text.
+/// The first event of a failover that the old primary did not log.
 const LAST_SEEN: &str = "last sign of life";
 /// How far from the lease grant to search for related records.
 const SEARCH_WINDOW_US: u64 = 600_000_000;
 /// An observation that precedes a logged stop by less than this describes that stop.
 const OBSERVATION_SLACK_US: u64 = 100_000;
-const FIELDS: &str = "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON,\
+const FIELDS: &str = "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,\
     HOTSPARE_SILENT_USEC,HOTSPARE_OUTAGE_USEC,HOTSPARE_AGE_USEC";
 
 /// The relevant fields of a journal record.
@@ -47,8 +46,6 @@ struct Record {
     holder: String,
     #[serde(rename = "HOTSPARE_PEER", default)]
     peer: String,
-    #[serde(rename = "HOTSPARE_REASON", default)]
-    reason: String,
     #[serde(rename = "HOTSPARE_SILENT_USEC", default)]
     silent_us: String,
     #[serde(rename = "HOTSPARE_OUTAGE_USEC", default)]
@@ -230,7 +227,7 @@ fn build(
     let restored = later(id::SERVICE_RESTORED)
         .find(|it| it.node == granted.node && it.epoch() == epoch && !it.peer.is_empty());
 
-    // The end of an outage is logged only after the services' probation. Earlier releases logged it at once.
+    // The end of an outage is logged only after the services' probation.
     let ended = restored.and_then(|it| it.at.checked_sub(it.age_us.parse().ok()?));
     // Until then, the start of the role tells when the outage began.
     let last_served = restored.or(up).and_then(|it| {
@@ -317,15 +314,7 @@ fn outage_start<'a>(
         return (end.at, Some(end));
     }
 
-    let silent = |record: &Record| {
-        record.at.checked_sub(
-            record
-                .silent_us
-                .parse()
-                .ok()
-                .or_else(|| legacy::silence_us(&record.reason))?,
-        )
-    };
+    let silent = |record: &Record| record.at.checked_sub(record.silent_us.parse().ok()?);
     let last_seen = records
         .iter()
         .filter(|record| record.peer == from && record.is_any(&[id::PEER_LATE, id::PEER_DEAD]))
@@ -468,7 +457,7 @@ impl Timeline {
 mod tests {
     use super::*;
 
-    /// Journal records of an earlier release: a cold start, then a power cut.
+    /// Journal records of a cold start, then a power cut.
     const RECORDS: &str = include_str!("timeline/records.txt");
 
     fn records() -> Vec<Record> {

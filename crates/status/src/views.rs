@@ -35,7 +35,7 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit> {
 
     let snapshot = Snapshot::collect_with_details()?;
     let verdict = assess(&snapshot);
-    // On a witness, piped output has been JSON since the first release, even without --json.
+    // On a witness, piped output is JSON even without --json.
     if !json && !verbose && (terminal || !node::is_witness()) {
         print(screen::render(&snapshot, &verdict, terminal));
         return Ok(verdict.grade().exit());
@@ -132,7 +132,7 @@ fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit> {
     Ok(verdict.grade().exit())
 }
 
-/// The output of `--json`. The keys of the first release keep their order, because scripts may grep for them.
+/// The output of `--json`. The first keys keep their order, because scripts may grep for them.
 #[derive(serde::Serialize)]
 struct StatusJson<'a, Reply> {
     #[serde(flatten)]

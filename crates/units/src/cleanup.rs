@@ -53,7 +53,7 @@ pub fn render(group: &UnitNames, members: &Members, unit_files: &UnitFiles) -> F
             drop_in(summary).wants(&waiter),
         );
         files.insert(waiter, text);
-        // A service that was started under an earlier release has not pulled in its waiting unit.
+        // A service that was already running has not pulled in its waiting unit. The gate also looks for this file.
         files.insert(
             format!("{}.d/50-cleanup.conf", group.up()),
             header(summary).section("Service").append(&wait),

@@ -21,7 +21,7 @@ use std::path::Path;
 pub struct LocalVolume {
     pub group: Group,
     pub volume: Volume,
-    /// The disk that the plan found. Release 0.3.0 does not send it.
+    /// The disk that the plan found.
     pub planned: Option<DiskIdentity>,
     config: Config,
     pub node: String,

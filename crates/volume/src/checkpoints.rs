@@ -77,7 +77,7 @@ impl Volume {
             primary
                 .peers
                 .get(&node)
-                .filter(|peer| peer.step == PeerState::Joined && peer.has_history)
+                .filter(|peer| peer.step == PeerState::Joined)
         };
         let others = primary
             .required_peers(self.superblock.node)?
@@ -104,7 +104,7 @@ impl Volume {
         !self.is_checkpoint_pending()
     }
 
-    /// Whether this replica has reached the voters' checkpoint. A replica last written by a release without checkpoints
+    /// Whether this replica has reached the voters' checkpoint. A replica whose superblock has no checkpoint
     /// only covers the terms before its epoch. Within that epoch it could be an image from before the upgrade, which
     /// does not start a new term.
     pub(crate) fn has_checkpoint(&self, noted: Checkpoint) -> bool {

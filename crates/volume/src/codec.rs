@@ -1,13 +1,11 @@
 //! Encoding and decoding of the messages between replicas.
 //!
 //! ```text
-//!  message   [length 4][kind 1][fields][crc32c of each 4096 bytes of data, in kinds 2 and 3][data]
+//!  message   [length 4][kind 1][fields][data]
 //! ```
-//! The stream's cipher authenticates every message (R9). Releases before 0.4.0 also require checksums, so the messages
-//! with data have one kind with them and one without.
+//! The stream's cipher authenticates every message (R9), so there are no checksums.
 //!
-//! Messages that carry history ([`crate::history`]) or [`SectorSizes`] have their own kinds. Without these fields, the
-//! encoding is that of the first release. They are only sent to peers that announce support in the handshake.
+//! Messages that carry history ([`crate::history`]) or [`SectorSizes`] have a shorter kind for when those are empty.
 
 mod kind;
 
@@ -24,8 +22,6 @@ use hotspare_core::{Checkpoint, Epoch, NodeId};
 pub const DATA_MAX: usize = (BLOCK * PIECE_BLOCKS) as usize;
 /// The maximum size of a message, which must also fit the bitmap of a very large volume.
 pub const MESSAGE_MAX: usize = DATA_MAX + (64 << 20);
-/// The number of bytes per checksum.
-const CHECKSUM_CHUNK: usize = 4096;
 
 /// A decoded message in either direction, with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,28 +30,9 @@ pub enum Message<'a> {
     ToPrimary(ToPrimary),
 }
 
-/// Encodes the header and checksums of a message. The caller sends `data` unchanged after them.
+/// Encodes the header of a message. The caller sends `data` unchanged after it.
 #[must_use]
 pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
-    let mut w = encode_header(message);
-    data.chunks(CHECKSUM_CHUNK)
-        .for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
-    finish(w, data.len())
-}
-
-/// Encodes the header of a message for a peer that needs no checksums. The caller sends `data` unchanged after it.
-#[must_use]
-pub fn encode_without_checksums(message: &ToReplica, data: &[u8]) -> Vec<u8> {
-    let mut w = encode_header(message);
-    match message {
-        ToReplica::Write { .. } => w.0[4] = kind::PLAIN_WRITE,
-        ToReplica::Copy { .. } => w.0[4] = kind::PLAIN_COPY,
-        _ => {}
-    }
-    finish(w, data.len())
-}
-
-fn encode_header(message: &ToReplica) -> Writer {
     let mut w = Writer(vec![0; 4]);
     match message {
         ToReplica::Hello {
@@ -154,7 +131,7 @@ fn encode_header(message: &ToReplica) -> Writer {
             w.0.extend(digest);
         }
     }
-    w
+    finish(w, data.len())
 }
 
 fn put_mark(w: &mut Writer, mark: HistoryMark) {
@@ -282,7 +259,7 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
 
 /// Decodes a message without its length prefix. A bitmap with more than `extents` words is rejected.
 ///
-/// Fails if the message is malformed or a data checksum does not match.
+/// Fails if the message is malformed.
 pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     let mut r = Reader(bytes);
     let kind = r.u8()?;
@@ -321,7 +298,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 sectors,
             }
         }
-        kind::WRITE | kind::PLAIN_WRITE => {
+        kind::WRITE => {
             let number = r.u64()?;
             let what = match r.u8()? {
                 0 => WriteKind::Data,
@@ -345,7 +322,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 durable: r.bool()?,
             }
         }
-        kind::COPY | kind::PLAIN_COPY => {
+        kind::COPY => {
             let [copy, last] = [r.u64()?, r.u64()?];
             ToReplica::Copy {
                 copy,
@@ -388,11 +365,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
             range,
             ..
         }
-        | ToReplica::Copy { range, .. } => read_data(
-            &mut r,
-            range.len,
-            !matches!(kind, kind::PLAIN_WRITE | kind::PLAIN_COPY),
-        )?,
+        | ToReplica::Copy { range, .. } => read_data(&mut r, range.len)?,
         _ => &[],
     };
     if r.0.is_empty() {
@@ -454,28 +427,13 @@ fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<FlushProgress, Malform
     })
 }
 
-fn read_data<'a>(r: &mut Reader<'a>, length: u64, has_sums: bool) -> Result<&'a [u8], Malformed> {
+fn read_data<'a>(r: &mut Reader<'a>, length: u64) -> Result<&'a [u8], Malformed> {
     let length = usize::try_from(length)
         .ok()
         .filter(|length| *length <= DATA_MAX)
         .ok_or(Malformed::TooLong(length))?;
-    let sums = if has_sums {
-        length.div_ceil(CHECKSUM_CHUNK) * 4
-    } else {
-        0
-    };
-    let missing = (sums + length).saturating_sub(r.0.len());
-    if missing > 0 {
-        return Err(Malformed::Short(missing));
-    }
-    let (sums, rest) = r.0.split_at(sums);
-    let (data, rest) = rest.split_at(length);
-    let same = |(sum, chunk): (&[u8], &[u8])| sum == crc32c::crc32c(chunk).to_be_bytes();
-    if !sums.chunks(4).zip(data.chunks(CHECKSUM_CHUNK)).all(same) {
-        return Err(Malformed::Sum);
-    }
-    r.0 = rest;
-    Ok(data)
+    let missing = length.saturating_sub(r.0.len());
+    r.0.split_off(..length).ok_or(Malformed::Short(missing))
 }
 
 fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPrimary, Malformed> {
@@ -575,7 +533,7 @@ mod tests {
         (any::<u64>(), 0..40_000_u64).prop_map(|(at, len)| Range { at, len })
     }
 
-    /// Includes the empty mark of releases without history.
+    /// Includes the empty mark.
     fn mark() -> impl Strategy<Value = HistoryMark> {
         let some = any::<[u64; 3]>().prop_map(|[epoch, number, start]| HistoryMark {
             epoch: Epoch(epoch),
@@ -718,10 +676,6 @@ mod tests {
                 _ => Vec::new(),
             };
             let bytes = encoded(&message, &data);
-            let plain = [encode_without_checksums(&message, &data).as_slice(), &data].concat();
-            prop_assert_eq!(bytes.len() - plain.len(), 4 * data.len().div_ceil(CHECKSUM_CHUNK));
-            prop_assert_eq!(u32::from_be_bytes(plain[..4].try_into().unwrap()) as usize, plain.len() - 4);
-            prop_assert_eq!(decode(&plain[4..], 100), decode(&bytes[4..], 100));
             prop_assert_eq!(decode(&bytes[4..], 100), Ok(Message::ToReplica(message, &data)));
         }
 
@@ -737,7 +691,6 @@ mod tests {
         }
     }
 
-    /// The first release must be able to read these.
     #[test]
     fn the_encoding_without_history_is_unchanged() {
         let nodes = vec![(NodeId(3), 4, HistoryMark::default())];
@@ -782,7 +735,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_data_and_oversized_lengths_are_rejected() {
+    fn truncated_data_and_oversized_lengths_are_rejected() {
         let message = ToReplica::Write {
             number: 1,
             what: WriteKind::Data,
@@ -792,8 +745,6 @@ mod tests {
         let mut bytes = encode_to_replica(&message, &[7; 8192]);
         bytes.extend([7; 8192]);
         let last = bytes.len() - 1;
-        bytes[last] ^= 1;
-        assert_eq!(decode(&bytes[4..], 100), Err(Malformed::Sum));
         assert_eq!(decode(&bytes[4..last], 100), Err(Malformed::Short(1)));
         let huge = ToReplica::Copy {
             copy: 1,

@@ -42,7 +42,7 @@ pub struct Incarnations {
     pub compared: Epoch,
 }
 
-/// The history section of the superblock. It is the default value if an older release wrote the superblock.
+/// The history section of the superblock. It is the default value if the superblock has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct History {
     pub starts: Incarnations,
@@ -151,10 +151,6 @@ impl Volume {
         theirs: Incarnations,
     ) -> Option<SessionRefusal> {
         let slot = self.slot(peer)?;
-        if self.legacy_peers.contains(&peer) {
-            self.superblock.history.known[slot] = HistoryMark::default();
-            return None;
-        }
         let last_seen = self.superblock.history.known[slot];
         let starts = self.incarnations();
         if self.superblock.generation == 0 {

@@ -265,7 +265,6 @@ impl Volume {
             let flushed = primary.durable.min(peer.durable)
                 >= Some(peer.joined_at.max(primary.last_unrecorded));
             let is_intact = peer.step == PeerState::Joined
-                && peer.has_history
                 && !peer.asynchronous
                 && (flushed || is_disabled(VolumeFault::IntactTooEarly));
             if let Some(slot) = self.slot(*node).filter(|_| is_intact) {
@@ -274,13 +273,9 @@ impl Volume {
         }
     }
 
-    /// Starts an intact pair with the primary that this standby has joined. The first release is excluded, because it
-    /// can write without changing the superblock, which would leave a stale record valid.
+    /// Starts an intact pair with the primary that this standby has joined.
     pub(crate) fn set_intact_primary(&mut self, peer: NodeId) {
-        if let Some(slot) = self
-            .slot(peer)
-            .filter(|_| !self.legacy_peers.contains(&peer))
-        {
+        if let Some(slot) = self.slot(peer) {
             self.recovery.peers.primary = 1 << slot;
         }
     }

@@ -6,8 +6,7 @@
 //!  invalidate  write arrives -> page without the checksum is durable -> write is issued
 //! ```
 //! A stored checksum therefore never covers data that may have changed, and a mismatch proves that the disk does not
-//! belong to the metadata (R11). Samples share the page with the write intent (R4). Older releases zero them when they
-//! write that page, which they do before writing to its extents.
+//! belong to the metadata (R11). Samples share the page with the write intent (R4).
 
 use crate::fault::{VolumeFault, is_disabled};
 use crate::geometry::{EXTENT_BLOCKS, Geometry, Range, SECTOR};

@@ -14,7 +14,7 @@ pub struct SectorSizes {
     physical: u32,
 }
 
-/// The sizes that are assumed for a file, and those of a volume that the first release created.
+/// The sizes that are assumed for a file, and those of a volume whose superblock records none.
 impl Default for SectorSizes {
     fn default() -> SectorSizes {
         SectorSizes {

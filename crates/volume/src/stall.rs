@@ -20,7 +20,7 @@ const LOAD_BLOCKS: u64 = 16;
 /// It also is with this many outstanding operations of any size.
 const LOAD_OPERATIONS: usize = 16;
 
-/// A standby's sign that its disk is busy. No write has this number, so earlier releases ignore it.
+/// A standby's sign that its disk is busy. No write has this number.
 pub(crate) const STILL_WORKING: ToPrimary = ToPrimary::Wrote { number: 0 };
 
 /// The outstanding operations of the local disk, including abandoned ones.
@@ -220,8 +220,7 @@ impl Volume {
         let latest = self.superblock.history.checkpoint;
         let is_stored = standbys.iter().any(|node| {
             let peer = &primary.peers[node];
-            peer.step == PeerState::Joined
-                && (!peer.has_history || peer.replica_progress.checkpoint >= latest)
+            peer.step == PeerState::Joined && peer.replica_progress.checkpoint >= latest
         });
         if is_stored && self.now >= primary.checkpoint_at + self.config.superblock_interval {
             self.start_checkpoint();

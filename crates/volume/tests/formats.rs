@@ -52,7 +52,7 @@ fn superblock_format() {
     assert_eq!(at, METADATA_BLOCK as u64, "the superblocks alternate");
     assert_eq!(read_superblocks(&[sheet, next].concat()), Ok((7, content)));
 
-    // The history follows, where older releases write zeros.
+    // The history follows, where stored metadata may have zeros.
     let mut known = [HistoryMark::default(); PEERS_MAX];
     known[0] = HistoryMark {
         epoch: Epoch(9),
@@ -125,7 +125,7 @@ fn bitmap_page_format() {
     );
 }
 
-/// Samples occupy the words before and after the bitmap, where older releases write zeros.
+/// Samples occupy the words before and after the bitmap, where stored metadata may have zeros.
 #[test]
 fn sample_format() {
     let shape = Geometry {

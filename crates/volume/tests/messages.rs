@@ -80,14 +80,14 @@ fn messages_from_the_primary() {
         ("x01 1 2 3 4 x01", hello(SessionMode::Member), ""),
         ("x01 1 2 3 4 x02", hello(SessionMode::Asynchronous), ""),
         (
-            "x02 1 x00 4096 5 x00 x9a71bb4c",
+            "x0e 1 x00 4096 5 x00",
             write(WriteKind::Data, false),
             "hello",
         ),
-        ("x02 1 x01 4096 5 x01", write(WriteKind::Discard, true), ""),
-        ("x02 1 x02 4096 5 x00", write(WriteKind::Zeroes, false), ""),
+        ("x0e 1 x01 4096 5 x01", write(WriteKind::Discard, true), ""),
+        ("x0e 1 x02 4096 5 x00", write(WriteKind::Zeroes, false), ""),
         (
-            "x03 1 2 4096 5 x9a71bb4c",
+            "x0f 1 2 4096 5",
             ToReplica::Copy {
                 copy: 1,
                 last: 2,
@@ -115,7 +115,6 @@ fn messages_from_the_primary() {
             "",
         ),
         ("x08 1", ToReplica::Grow { size: 1 }, ""),
-        // Only sent to peers that announce support.
         (
             "x09 1 2 3 4 x01 5 6 7 8 9 10 0 0 0 0 0 0 0 0 0 0 0 0 11 12",
             hello_with(SessionMode::Member, known, starts, None),
@@ -206,7 +205,6 @@ fn messages_from_a_standby() {
         ),
         ("x17 1", ToPrimary::Grown { size: 1 }),
         ("x18", ToPrimary::Restarting),
-        // Only sent to peers that announce support.
         ("x11 x06 0", refused(SessionRefusal::RolledBack)),
         ("x11 x07 0", refused(SessionRefusal::PrimaryRolledBack)),
         (

@@ -119,7 +119,7 @@ impl RegisterFile {
 
 pub type RegisterWrite = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
-/// Detects a register that the first release left half-created on a full disk. It never held a promise.
+/// Detects a register that was left half-created on a full disk. It never held a promise.
 fn is_unfinished(bytes: &[u8], owner: u64) -> bool {
     let (place, first) = register::slot(1, owner, &StoredRegister::default());
     let mut half = [0; BYTES];
@@ -268,7 +268,7 @@ mod tests {
         let whole = RegisterFile::open(directory.path(), "default", "alpha\0demo")
             .map(|_| std::fs::read(&path).unwrap())
             .unwrap();
-        // The partial files that the first release could leave behind.
+        // The partial files that a full disk may have left behind.
         for written in [0, 1, 2] {
             let half = [&[0; SLOT][..], &whole[SLOT..]].concat();
             std::fs::write(&path, [vec![], vec![0; 2 * SLOT], half][written].as_slice()).unwrap();

@@ -13,7 +13,7 @@ use crate::{Frame, PLAINTEXT_MAX};
 use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 
-/// Begins the plaintext. In the legacy encoding, it is an unknown tag.
+/// Begins the plaintext. In [`crate::fragments`], it is an unknown tag.
 pub(crate) const MARKER: [u8; 9] = [255, 255, 255, 255, 255, 255, 255, 255, 66];
 /// The group differs from that of the previous entry.
 const HAS_GROUP: u8 = 0x80;
@@ -92,6 +92,12 @@ fn write_patch(w: &mut Writer, old: &[u8], new: &[u8]) {
         w.0.extend(&new[start..end]);
     }
     w.u8(0);
+}
+
+/// Encodes `frames` as one plaintext, whatever its length.
+#[must_use]
+pub fn encode(frames: &[Frame]) -> Vec<u8> {
+    Encoder::new(frames).out.0
 }
 
 /// Fills datagrams that each begin with `head`. The frames of a message stay together.

@@ -8,7 +8,7 @@ use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use hotspare_core::takeover::Evidence;
 use std::collections::BTreeMap;
 
-/// The largest body whose fragments fit in one datagram.
+/// The largest body, which leaves room for other frames in its datagram.
 const BODY_MAX: usize = 722;
 const UNITS_TEXT_MAX: usize = 120;
 const USERS_MAX: usize = 8;
@@ -21,8 +21,8 @@ const HASHES_MAX: usize = 8;
 pub struct CandidateReport {
     /// The digest of the active configuration.
     pub config: u64,
-    /// The digest of its settings. `None` from releases up to 0.4.0.
-    pub settings: Option<u64>,
+    /// The digest of its settings.
+    pub settings: u64,
     /// The sender holds the lease.
     pub primary: bool,
     /// The primary role is up and is not being stopped.
@@ -35,17 +35,14 @@ pub struct CandidateReport {
     pub reasons: Vec<Reason>,
     /// The last runs of `Persistent=` timers: microseconds since the Unix epoch, by the hash of the unit name.
     pub timers: BTreeMap<u64, u64>,
-    /// `None` from older releases.
-    pub evidence: Option<Evidence>,
-    /// The sender's replica unit has had an in-sync set (U10), or its volumes may have data. Releases without
-    /// `settings` do not report the latter.
+    pub evidence: Evidence,
+    /// The sender's replica unit has had an in-sync set (U10), or its volumes may have data.
     pub has_managed_data: bool,
     /// The hashed names of the units that were faulty when the sender gave up the group.
     pub faulty_units: Vec<u32>,
     /// The hashed names of the primary's services that listen on a port.
     pub server_units: Vec<u32>,
-    /// `None` from releases up to 0.6.0.
-    pub recovery: Option<RecoveryReport>,
+    pub recovery: RecoveryReport,
 }
 
 /// What the candidates need to know to take turns at a failing service.
@@ -66,7 +63,7 @@ impl CandidateReport {
     /// Returns whether the sender has the configuration with these digests, apart from comments and layout.
     #[must_use]
     pub fn has_config(&self, text: u64, settings: u64) -> bool {
-        self.config == text || self.settings == Some(settings)
+        self.config == text || self.settings == settings
     }
 }
 
@@ -97,50 +94,34 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     }
 
     let mut tail = Writer(Vec::new());
-    report
-        .evidence
-        .iter()
-        .for_each(|evidence| evidence::write(&mut tail, evidence));
-    // Older releases treat every reason as a fault, so the advisory ones follow the evidence, where they are ignored.
-    let is_trailing = |reason: &&Reason| reason.is_advisory() && report.evidence.is_some();
+    evidence::write(&mut tail, &report.evidence);
+    // Advisory reasons follow the evidence, so they are the first to be truncated.
     let (mut trailing, mut reasons): (Vec<&Reason>, Vec<&Reason>) =
-        report.reasons.iter().partition(is_trailing);
+        report.reasons.iter().partition(|it| it.is_advisory());
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
 
     let lists = [&report.faulty_units, &report.server_units];
     let hashes: usize = lists.map(|it| it.len().min(HASHES_MAX)).iter().sum();
-    let recovery = report
-        .recovery
-        .as_ref()
-        .map(encode_recovery)
-        .unwrap_or_default();
-    let reserved = 3 + size_of::<u64>() + hashes * size_of::<u32>() + recovery.len();
+    let recovery = encode_recovery(&report.recovery);
+    let details = reason_details::SIZE_MIN * (reasons.len() + trailing.len());
+    let reserved = 3 + size_of::<u64>() + hashes * size_of::<u32>() + recovery.len() + details;
     write_reasons(body, &reasons, tail.0.len() + 1 + reserved);
     body.0.extend(tail.0);
-    if report.evidence.is_some() {
-        write_reasons(body, &trailing, reserved);
-        body.bool(report.has_managed_data);
-        report.settings.iter().for_each(|digest| body.u64(*digest));
+    write_reasons(body, &trailing, reserved);
+    body.bool(report.has_managed_data);
+    body.u64(report.settings);
 
-        if report.settings.is_some() && hashes + recovery.len() > 0 {
-            for list in lists {
-                write_hashes(body, list);
-            }
-            let mut sections = Vec::new();
-            if !recovery.is_empty() {
-                sections = vec![
-                    recovery,
-                    reason_details::encode(&[reasons, trailing].concat()),
-                ];
-            }
-            for section in sections {
-                if body.0.len() + section.len() > BODY_MAX {
-                    break;
-                }
-                body.0.extend(section);
-            }
+    for list in lists {
+        write_hashes(body, list);
+    }
+    let room = BODY_MAX.saturating_sub(body.0.len() + recovery.len());
+    let details = reason_details::encode(&[reasons, trailing].concat(), room);
+    for section in [recovery, details] {
+        if body.0.len() + section.len() > BODY_MAX {
+            break;
         }
+        body.0.extend(section);
     }
 }
 
@@ -194,25 +175,27 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
         report.timers.insert(r.u64()?, r.u64()?);
     }
     read_reasons(r, &mut report.reasons)?;
-    if !r.0.is_empty() {
-        report.evidence = Some(evidence::read(r)?);
-        read_reasons(r, &mut report.reasons)?;
-        report.has_managed_data = !r.0.is_empty() && r.bool()?;
-        report.settings = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
-    }
+    report.evidence = evidence::read(r)?;
+    read_reasons(r, &mut report.reasons)?;
+    report.has_managed_data = r.bool()?;
+    report.settings = r.u64()?;
+
+    // The sender leaves out the sections that do not fit.
     for list in [&mut report.faulty_units, &mut report.server_units] {
         if !r.0.is_empty() {
             *list = read_hashes(r)?;
         }
     }
     if !r.0.is_empty() {
-        report.recovery = Some(RecoveryReport {
+        report.recovery = RecoveryReport {
             seeks_successor: r.bool()?,
             left_in: r.u64()?,
             failed_starts: read_hashes(r)?,
-        });
+        };
     }
-    reason_details::read(r, &mut report.reasons)?;
+    if !r.0.is_empty() {
+        reason_details::read(r, &mut report.reasons)?;
+    }
     Ok(report)
 }
 
@@ -240,22 +223,22 @@ mod tests {
 
     fn frames(count: u8, text: &str) -> [Frame; 1] {
         let report = CandidateReport {
-            evidence: (count > 0).then(|| Evidence {
+            evidence: Evidence {
                 votes: (0..count)
                     .map(|n| (NodeId(n.into()), VoteEvidence::Written { ms: n.into() }))
                     .collect(),
                 fence: Some(FenceEvidence::Failed),
-            }),
+            },
             config: 7,
-            settings: (count > 0).then_some(8),
+            settings: 8,
             has_managed_data: count > 0,
             faulty_units: (0..count.into()).collect(),
             server_units: (1..count.into()).collect(),
-            recovery: (count > 0).then(|| RecoveryReport {
+            recovery: RecoveryReport {
                 seeks_successor: true,
                 left_in: 5,
                 failed_starts: (2..count.into()).collect(),
-            }),
+            },
             primary: true,
             serving: false,
             stopping: Some(text.into()),
@@ -290,14 +273,13 @@ mod tests {
         }
     }
 
-    /// Sends `reason` from this release, or from one that has no recovery report and no details.
-    fn received(reason: &Reason, is_released: bool) -> Reason {
+    /// Sends `reason` in a report, and returns what arrives.
+    fn received(reason: &Reason) -> Reason {
         let mut sent = frames(1, "");
         let FrameBody::Candidate(report) = &mut sent[0].body else {
             unreachable!()
         };
         report.reasons = vec![reason.clone()];
-        report.recovery.take_if(|_| is_released);
         match decode(&encode(&sent)).unwrap().remove(0).body {
             FrameBody::Candidate(mut report) => report.reasons.remove(0),
             other => panic!("{other:?}"),
@@ -314,43 +296,26 @@ mod tests {
                 .with_command("reboot"),
             Reason::new(Cause::CheckFailed, "a script prints (systemctl poweroff)"),
         ] {
-            assert_eq!(received(&reason, false), reason);
+            assert_eq!(received(&reason), reason);
         }
     }
 
     #[test]
-    fn details_are_recovered_from_the_texts_of_earlier_releases() {
-        for reason in [
-            Reason::new(Cause::Address, "address conflict with another host: x")
-                .with_subcause(Subcause::AddressConflict),
-            Reason::new(Cause::Replica, "its replica is not in sync (x)")
-                .with_subcause(Subcause::OutOfSync),
-            Reason::new(Cause::NotStandby, "it waits").with_command("systemctl status a"),
-        ] {
-            assert_eq!(received(&reason, true), reason);
-        }
-    }
-
-    #[test]
-    fn advisory_reasons_are_not_in_the_released_list() {
-        let evidence = Some(Evidence {
-            votes: Default::default(),
-            fence: None,
-        });
-        let reasons = vec![Reason::new(Cause::NearMiss, "late")];
-        let report = CandidateReport {
-            evidence,
-            reasons,
-            ..CandidateReport::default()
+    fn long_texts_leave_room_for_the_subcauses() {
+        let reason = Reason::new(Cause::Replica, "x".repeat(255))
+            .with_subcause(Subcause::OutOfSync)
+            .with_unit(&"u".repeat(200));
+        let sent = [Frame::voter_report(1, 2, vec![reason; 5])];
+        let FrameBody::Candidate(report) = decode(&encode(&sent)).unwrap().remove(0).body else {
+            unreachable!()
         };
-        let sent = [Frame {
-            group: GroupId(9),
-            body: FrameBody::Candidate(Box::new(report)),
-        }];
-        let bytes = encode(&sent);
-        assert_eq!(decode(&bytes).unwrap(), sent);
-        // Two fragment headers, the length and 21 bytes of fields precede the number of reasons.
-        assert_eq!(bytes[2 * 9 + 2 + 21], 0);
+        assert_eq!(report.reasons.len(), 5);
+        assert!(
+            report
+                .reasons
+                .iter()
+                .all(|it| it.has_subcause(Subcause::OutOfSync))
+        );
     }
 
     #[test]

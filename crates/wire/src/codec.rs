@@ -5,7 +5,7 @@ use crate::connections::{self, ConnectionRange};
 use crate::report::{self, GroupReport};
 use crate::resources::ResourceMessage;
 use crate::start::{self, StartMessage};
-use crate::{bulk, evidence, legacy, reachability};
+use crate::{bulk, evidence, fragments, reachability};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::joining::JoinStage;
@@ -14,7 +14,7 @@ use hotspare_core::message::{
     VoterMessage,
 };
 use hotspare_core::resources::ResourceId;
-use hotspare_core::takeover::{Evidence, VoteEvidence};
+use hotspare_core::takeover::VoteEvidence;
 use hotspare_core::voter::Register;
 use hotspare_core::{GroupId, Timestamp};
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub enum FrameBody {
     Peer(PeerMessage),
     PeerVoter(VoterMessage),
     Start(StartMessage),
-    /// A voter's request to shut down, which the holder sends back to grant it. See [`crate::Endpoint::reads_leave`].
+    /// A voter's request to shut down, which the holder sends back to grant it.
     Leave(Leave),
     Resources(ResourceMessage),
     Report(Box<GroupReport>),
@@ -98,16 +98,10 @@ impl Frame {
     /// Returns the frame with which a voter announces the digests of its configuration, and its problems.
     #[must_use]
     pub fn voter_report(config: u64, settings: u64, reasons: Vec<Reason>) -> Frame {
-        // The digest of the settings is encoded after the evidence.
-        let evidence = Some(Evidence {
-            votes: Default::default(),
-            fence: None,
-        });
         let report = CandidateReport {
             config,
-            settings: Some(settings),
+            settings,
             reasons,
-            evidence,
             ..Default::default()
         };
         Frame {
@@ -198,11 +192,11 @@ numbered!(answer_byte, answer_of, SwitchoverReply, "answer", { Granted = 0, Busy
 pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     match bytes.strip_prefix(&bulk::MARKER) {
         Some(entries) => bulk::decode(entries),
-        None => legacy::decode(bytes),
+        None => fragments::decode(bytes),
     }
 }
 
-/// Encodes `body` into empty writers, and returns its [`kind`]. The `appendix` has fields that were added later.
+/// Encodes `body` into empty writers, and returns its [`kind`]. The `appendix` has optional fields.
 pub(crate) fn write_body(w: &mut Writer, appendix: &mut Writer, body: &FrameBody) -> u8 {
     use ResourceMessage::{Covers, Member, Query, Reserved};
 

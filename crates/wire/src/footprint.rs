@@ -10,7 +10,7 @@ mod tests {
     use hotspare_core::GroupId;
 
     #[test]
-    fn a_message_fits_in_a_datagram_of_requests_for_an_unknown_group() {
+    fn a_message_fits_in_a_datagram() {
         for length in [0, MESSAGE_MAX] {
             let sent = [Frame {
                 group: GroupId(9),
@@ -18,11 +18,6 @@ mod tests {
             }];
             let bytes = encode(&sent);
             assert!(bytes.len() + 64 <= DATAGRAM_MAX);
-            assert!(
-                bytes.chunks(25).all(
-                    |request| request[..8] == (u64::MAX - 59).to_be_bytes() && request[8] == 33
-                )
-            );
             assert_eq!(decode(&bytes).unwrap(), sent);
         }
     }

@@ -19,10 +19,10 @@ pub mod connections;
 pub mod disk;
 mod evidence;
 pub mod footprint;
-mod legacy;
+mod fragments;
 pub mod quorum_disk;
 pub mod reachability;
-pub mod reason_details;
+mod reason_details;
 mod records;
 pub mod register;
 mod release;
@@ -33,13 +33,11 @@ pub mod session;
 pub mod start;
 pub mod stream;
 
+pub use bulk::encode;
 pub use candidate::{CandidateReport, RecoveryReport};
 pub use codec::{Frame, FrameBody, Heartbeat, decode, decode_beat, encode_beat};
 pub use connections::{Connection, ConnectionRange};
 pub use hotspare_core::bytes::Malformed;
-/// The path under which the first release exported the volume codec.
-pub use hotspare_volume::codec as volume;
-pub use legacy::encode;
 pub use release::Release;
 pub use report::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
 pub use resources::ResourceMessage;
@@ -47,10 +45,6 @@ pub use session::{Batch, Endpoint, HandshakeParameters, Key, PublicKey, Service}
 pub use start::{StartMessage, StartProgress, StartState};
 
 /// The wire format version. Messages with another version are rejected.
-///
-/// | version | since | what changed |
-/// |---|---|---|
-/// | 1 | 0.1.0 | Initial version |
 pub const VERSION: u8 = 1;
 
 /// The maximum datagram size in bytes, which fits the minimum IPv6 MTU of 1280.

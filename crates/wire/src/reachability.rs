@@ -168,32 +168,6 @@ mod tests {
     use hotspare_core::GroupId;
 
     #[test]
-    fn port_quality_is_appended_to_the_released_encoding() {
-        let encoded = |port| {
-            let address = "192.0.2.1".parse().unwrap();
-            let result = CheckResult {
-                address,
-                source: None,
-                failures: 0,
-                reached_ago: None,
-                attached: None,
-                port,
-            };
-            let message = Message::Observation(Observation {
-                results: vec![result],
-                ..Observation::default()
-            });
-            encode(&[Frame {
-                group: GroupId(5),
-                body: FrameBody::Reachability(message),
-            }])
-        };
-        let released = encoded(PortQuality::Unknown);
-        assert_eq!(released.len(), 50, "two fragments");
-        assert!(encoded(PortQuality::Lossy).starts_with(&released));
-    }
-
-    #[test]
     fn the_largest_messages_fit_a_datagram_and_round_trip() {
         let (v4, v6) = ("192.0.2.1".parse().unwrap(), "2001:db8::1".parse().unwrap());
         let reached_ago = Some(Duration::from_secs(3));

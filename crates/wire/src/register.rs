@@ -6,8 +6,8 @@
 //!            …[state][fnv1a 8][voters 8][fnv1a 8][zeros]
 //!  state     [zeros 8][16][promised 24][0], or [zeros 8][16][promised 24][1][accepted ballot 24][accepted value][0]
 //! ```
-//! The voter list (`hotspare_core::voters`) follows the first checksum and has its own. Older releases ignore it and
-//! write zeros there, which mean "unknown".
+//! The voter list (`hotspare_core::voters`) follows the first checksum and has its own. A stored register may
+//! have zeros there, which mean "unknown".
 //!
 //! A power failure during a write corrupts at most one sector. The other copy in that slot is intact, with either the
 //! new or its previous contents, and the other slot is untouched. A slot without an intact copy is therefore real
@@ -114,7 +114,7 @@ fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, StoredRegister)>, I
     )))
 }
 
-/// A constant prefix. Like the trailing zero byte, it only exists for compatibility with the first release.
+/// A constant prefix. Like the trailing zero byte, it is part of the stored format, but has no meaning.
 const STATE_HEAD: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 0, 16];
 
 fn write_state(register: &Register) -> Vec<u8> {

@@ -12,6 +12,26 @@ impl Release {
         number(env!("CARGO_PKG_VERSION_PATCH")),
     ]);
 
+    /// The oldest version that can be a peer. The handshake refuses any other.
+    pub const OLDEST: Release = Release([0, 7, 0]);
+
+    /// Describes a node that is older than [`Release::OLDEST`], and the fix. The text follows the node's name.
+    #[must_use]
+    pub fn refusal() -> String {
+        format!(
+            "is refused, because it runs a release before {}\nStop hotspare on all nodes and upgrade them together, \
+             as described under \"Upgrade hotspare\" in the manual.",
+            Release::OLDEST
+        )
+    }
+
+    /// Parses a version such as "1.2.3".
+    #[must_use]
+    pub fn from_text(text: &str) -> Option<Release> {
+        let parts = text.split('.').map(|part| part.parse().ok());
+        Some(Release(parts.collect::<Option<Vec<_>>>()?.try_into().ok()?))
+    }
+
     pub(crate) fn to_bytes(self) -> impl Iterator<Item = u8> {
         self.0.into_iter().flat_map(u16::to_be_bytes)
     }
@@ -49,5 +69,6 @@ mod tests {
         assert_eq!(Release::parse(&[0, 1, 1, 2, 0, 3, 9]), Some(release));
         assert_eq!(Release::parse(&[0, 1, 1, 2, 0]), None);
         assert_eq!(Release::CURRENT.to_string(), env!("CARGO_PKG_VERSION"));
+        assert_eq!(Release::from_text("1.258.3"), Some(release));
     }
 }

@@ -35,7 +35,7 @@ mod tests {
     use crate::{decode, encode};
 
     #[test]
-    fn each_message_has_the_layout_of_a_released_request_for_an_unknown_group() {
+    fn each_message_is_decoded_from_both_encodings() {
         let seven = ResourceId(7);
         for (message, id) in [
             (Covers(7), 0xd7),
@@ -51,7 +51,7 @@ mod tests {
                 &7_u64.to_be_bytes(),
             ]
             .concat();
-            assert_eq!(encode(&frames), bytes);
+            assert_eq!(decode(&encode(&frames)).unwrap(), frames);
             assert_eq!(decode(&bytes).unwrap(), frames);
         }
     }

@@ -14,8 +14,7 @@
 //!  response payload    [my index 4][boot 8][uptime 8][version 6][features 1]
 //! ```
 //!
-//! Release 0.1.0 sends no payload, releases up to 0.3.0 end it after the index, and 0.4.0 after the version.
-//! All ignore what follows.
+//! A peer whose version is missing or below [`crate::Release::OLDEST`] gets no session. Further bytes are ignored.
 //!
 //! An unauthenticated datagram costs one keyed hash: the MAC that ends an initiation is keyed with the recipient's
 //! public key, which outsiders do not know.
@@ -27,7 +26,7 @@ mod introduction;
 pub use batch::Batch;
 
 use crate::replay::ReplayWindow;
-use crate::{DATAGRAM_MAX, Release, VERSION};
+use crate::{DATAGRAM_MAX, VERSION};
 use blake2::digest::{FixedOutput, Mac, Update};
 use blake2::{Blake2s256, Blake2sMac, Digest, digest::consts::U16};
 use hotspare_core::machines::{Boot, Machines, Source, Standing};
@@ -166,7 +165,6 @@ impl HandshakeParameters {
 /// The keys and counters of one completed handshake.
 struct Session {
     transport: StatelessTransportState,
-    remote: u32,
     next_counter: u64,
     replay: ReplayWindow,
     created: Duration,
@@ -200,11 +198,8 @@ struct Peer {
     machines: Machines,
     /// The decision on the latest packet.
     standing: Standing,
-    /// The version that sent the latest admitted packet.
-    release: Option<Release>,
-    reads_leave: bool,
-    /// The ID of the boot that sent it.
-    boot: Option<u64>,
+    /// The sender of the latest admitted packet.
+    introduction: Option<Introduction>,
 }
 
 impl Peer {
@@ -221,6 +216,17 @@ pub struct ReceiveResult {
     pub message: Option<(NodeId, Vec<u8>)>,
     /// Replies, each to be sent to all addresses of its node.
     pub send: Vec<(NodeId, Vec<u8>)>,
+    /// The node whose handshake was refused, because it is older than [`crate::Release::OLDEST`].
+    pub outdated: Option<NodeId>,
+}
+
+impl ReceiveResult {
+    fn outdated(node: NodeId) -> ReceiveResult {
+        ReceiveResult {
+            outdated: Some(node),
+            ..ReceiveResult::default()
+        }
+    }
 }
 
 /// All sessions of one daemon in one cluster.
@@ -236,7 +242,7 @@ pub struct Endpoint {
     next_index: u32,
     /// The wall-clock time at which the caller's clock was zero.
     epoch: Duration,
-    boot: Option<Boot>,
+    boot: Boot,
 }
 
 impl Endpoint {
@@ -261,7 +267,7 @@ impl Endpoint {
             sessions,
             next_index: seed,
             epoch: Duration::ZERO,
-            boot: None,
+            boot: Boot::default(),
         }
     }
 
@@ -468,14 +474,13 @@ impl Endpoint {
         if !self.is_addressed(datagram) || initiation_mac(&self.public, signed) != *tag {
             return None;
         }
-        let named = u32::from_be_bytes(signed.get(11..15)?.try_into().ok()?);
         let ephemeral: [u8; 32] = signed.get(15..47)?.try_into().ok()?;
 
         for (node, peer) in &self.peers {
             if let Some(answer) = peer.inbound.cached_response(&ephemeral) {
                 return Some(ReceiveResult {
-                    message: None,
                     send: vec![(*node, answer.to_vec())],
+                    ..ReceiveResult::default()
                 });
             }
         }
@@ -484,11 +489,15 @@ impl Endpoint {
         let mut state = self.builder(&prologue).build_responder().ok()?;
         let mut payload = [0; 256];
         let length = state.read_message(signed.get(15..)?, &mut payload).ok()?;
-        let (timestamp, remote) =
-            parse_initiation_payload(&payload[..length]).unwrap_or((0, named));
-        let introduction = Introduction::parse(now, payload.get(12..length).unwrap_or_default());
         let public: PublicKey = state.get_remote_static()?.try_into().ok()?;
         let node = *self.peers.iter().find(|(_, peer)| peer.public == public)?.0;
+        let introduction = payload
+            .get(8..length)
+            .and_then(|rest| Introduction::parse(now, rest));
+        let Some(introduction) = introduction else {
+            return Some(ReceiveResult::outdated(node));
+        };
+        let timestamp = u64::from_be_bytes(*payload.first_chunk()?);
 
         let local = self.fresh_index();
         let mut noise = [0; 256];
@@ -497,7 +506,7 @@ impl Endpoint {
             .ok()?;
         let answer = [
             &[VERSION, 2],
-            remote.to_be_bytes().as_slice(),
+            introduction.index.to_be_bytes().as_slice(),
             &local.to_be_bytes(),
             &noise[..length],
         ]
@@ -507,7 +516,7 @@ impl Endpoint {
             "a response must not be larger than its initiation"
         );
 
-        let session = new_session(state, remote, now, false, introduction)?;
+        let session = new_session(state, now, false, introduction)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
         let gone = peer.inbound.insert(InboundSession {
@@ -520,8 +529,8 @@ impl Endpoint {
             self.sessions.remove(&gone);
         }
         Some(ReceiveResult {
-            message: None,
             send: vec![(node, answer)],
+            ..ReceiveResult::default()
         })
     }
 
@@ -532,7 +541,6 @@ impl Endpoint {
         source: &dyn Fn(NodeId) -> Source,
     ) -> Option<ReceiveResult> {
         let local = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
-        let named = u32::from_be_bytes(datagram.get(6..10)?.try_into().ok()?);
         let opens = |peer: &Peer| {
             peer.handshake
                 .as_ref()
@@ -549,18 +557,12 @@ impl Endpoint {
             .state
             .read_message(datagram.get(10..)?, &mut payload)
             .ok()?;
-        let remote = payload[..length]
-            .first_chunk()
-            .map_or(named, |index| u32::from_be_bytes(*index));
-        let introduction = Introduction::parse(now, payload.get(4..length).unwrap_or_default());
+        let state = peer.handshake.take()?.state;
+        let Some(introduction) = Introduction::parse(now, &payload[..length]) else {
+            return Some(ReceiveResult::outdated(node));
+        };
 
-        let session = new_session(
-            peer.handshake.take()?.state,
-            remote,
-            now,
-            true,
-            introduction,
-        )?;
+        let session = new_session(state, now, true, introduction)?;
         peer.admit(now, introduction, source(node), self.reply_timeout)?;
         self.sessions.insert(local, (node, session));
         self.promote(node, local);
@@ -575,8 +577,8 @@ impl Endpoint {
             .map(|message| (node, encrypt(session, message)))
             .collect();
         Some(ReceiveResult {
-            message: None,
             send,
+            ..ReceiveResult::default()
         })
     }
 
@@ -624,7 +626,11 @@ impl Endpoint {
         }
 
         let message = (!plain.is_empty()).then_some((node, plain));
-        Some(ReceiveResult { message, send })
+        Some(ReceiveResult {
+            message,
+            send,
+            outdated: None,
+        })
     }
 
     /// Makes `index` the current session. The previous one stays valid for packets in flight.
@@ -655,18 +661,8 @@ impl Endpoint {
     }
 }
 
-/// Parses the payload of an initiation into its timestamp and the sender's session index.
-fn parse_initiation_payload(payload: &[u8]) -> Option<(u64, u32)> {
-    let (timestamp, rest) = payload.split_first_chunk()?;
-    Some((
-        u64::from_be_bytes(*timestamp),
-        u32::from_be_bytes(*rest.first_chunk()?),
-    ))
-}
-
 fn new_session(
     state: HandshakeState,
-    remote: u32,
     created: Duration,
     is_initiator: bool,
     introduction: Introduction,
@@ -674,7 +670,6 @@ fn new_session(
     let transport = state.into_stateless_transport_mode().ok()?;
     Some(Session {
         transport,
-        remote,
         next_counter: 0,
         replay: ReplayWindow::default(),
         created,
@@ -688,7 +683,7 @@ fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {
     session.next_counter += 1;
     let mut datagram = vec![0; 14 + message.len() + 16];
     datagram[..2].copy_from_slice(&[VERSION, 3]);
-    datagram[2..6].copy_from_slice(&session.remote.to_be_bytes());
+    datagram[2..6].copy_from_slice(&session.introduction.index.to_be_bytes());
     datagram[6..14].copy_from_slice(&counter.to_be_bytes());
     let length = session
         .transport

@@ -5,8 +5,8 @@
 //!  response    [length 2][noise message 2]
 //!  record      [length 2][ciphertext]    numbered from zero per direction, so none can be dropped or repeated
 //! ```
-//! Each side announces its features ([`PeerFeatures`]) in a place that older releases leave empty and ignore: the responder
-//! in Noise message 2, and the initiator in its first record.
+//! Each side announces its features ([`PeerFeatures`]): the responder in Noise message 2, and the initiator in its first
+//! record. A peer that lacks a required one is refused.
 //!
 //! The responder only trusts the session after the first record, because an initiation can be replayed.
 
@@ -20,18 +20,17 @@ use snow::{Builder, HandshakeState};
 pub const HEADER_BYTES: usize = 2 + 8 + 8 + 2;
 const KIND: u8 = 4;
 
-/// The optional protocol features that a peer supports, as a bit set.
+/// The protocol features that a peer supports, as a bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerFeatures(u8);
 
 impl PeerFeatures {
     const AES: u8 = 4;
-    const HOLES: u8 = 8;
-    const RETAINED: u8 = 16;
-    const NO_CHECKSUMS: u8 = 32;
+    /// Stale replica detection (1), sector sizes (2), checks for holes (8), reports of retained writes (16) and data
+    /// without checksums (32).
+    const REQUIRED: u8 = 1 | 2 | 8 | 16 | 32;
 
-    /// Returns this node's features: stale replica detection, sector size negotiation, checks for holes, reports of
-    /// retained writes, data without checksums, and AES-256-GCM if the processor accelerates it.
+    /// Returns this node's features, which include AES-256-GCM if the processor accelerates it.
     #[must_use]
     pub fn local() -> PeerFeatures {
         #[cfg(target_arch = "x86_64")]
@@ -40,13 +39,7 @@ impl PeerFeatures {
         let aes = std::arch::is_aarch64_feature_detected!("aes");
         #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
         let aes = false;
-        PeerFeatures(
-            1 | 2
-                | Self::HOLES
-                | Self::RETAINED
-                | Self::NO_CHECKSUMS
-                | if aes { Self::AES } else { 0 },
-        )
+        PeerFeatures(Self::REQUIRED | if aes { Self::AES } else { 0 })
     }
 
     /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
@@ -57,31 +50,6 @@ impl PeerFeatures {
         }
     }
 
-    #[must_use]
-    pub fn has_sector_size(self) -> bool {
-        self.0 & 2 != 0
-    }
-
-    #[must_use]
-    pub fn finds_holes(self) -> bool {
-        self.0 & Self::HOLES != 0
-    }
-
-    #[must_use]
-    pub fn accepts_retained_report(self) -> bool {
-        self.0 & Self::RETAINED != 0
-    }
-
-    #[must_use]
-    pub fn needs_checksums(self) -> bool {
-        self.0 & Self::NO_CHECKSUMS == 0
-    }
-
-    #[must_use]
-    pub fn has_history(self) -> bool {
-        self.0 & 1 != 0
-    }
-
     /// Returns the initiator's first record.
     #[must_use]
     pub fn first_record(self) -> [u8; 2] {
@@ -89,9 +57,15 @@ impl PeerFeatures {
     }
 
     /// Parses the initiator's first record.
-    #[must_use]
-    pub fn from_record(record: &[u8]) -> PeerFeatures {
-        PeerFeatures(record.get(1).copied().unwrap_or(0))
+    pub fn from_record(record: &[u8]) -> Result<PeerFeatures, StreamError> {
+        Self::parse(record.get(1..).unwrap_or_default())
+    }
+
+    fn parse(bytes: &[u8]) -> Result<PeerFeatures, StreamError> {
+        match bytes.first() {
+            Some(bits) if bits & Self::REQUIRED == Self::REQUIRED => Ok(PeerFeatures(*bits)),
+            _ => Err(StreamError::Outdated),
+        }
     }
 }
 
@@ -100,6 +74,8 @@ impl PeerFeatures {
 pub enum StreamError {
     #[error("the peer uses protocol version {0}, but this release uses {VERSION}")]
     OtherVersion(u8),
+    #[error("the peer {}", crate::Release::refusal())]
+    Outdated,
     #[error("the peer belongs to another cluster or volume")]
     Foreign,
     #[error(
@@ -158,7 +134,7 @@ pub fn initiate(
 impl Initiator {
     /// Completes the handshake with the response, given without its length prefix.
     ///
-    /// Fails if the response is not from the intended peer.
+    /// Fails if the response is not from the intended peer, or if that is outdated.
     pub fn finish(
         mut self,
         noise: &[u8],
@@ -168,7 +144,7 @@ impl Initiator {
             .0
             .read_message(noise, &mut payload)
             .map_err(|_| StreamError::Authentication)?;
-        let protocol_features = PeerFeatures(payload[..length].first().copied().unwrap_or(0));
+        let protocol_features = PeerFeatures::parse(&payload[..length])?;
         let (seal, unseal) = halves(self.0);
         Ok((seal, unseal, protocol_features))
     }
@@ -247,25 +223,10 @@ mod tests {
             respond(&b, cluster, volume, &first[HEADER_BYTES..]).unwrap();
         assert_eq!(who, a.public());
         let (ours, theirs, protocol_features) = call.finish(&second[2..]).unwrap();
-        assert!(
-            protocol_features.has_history()
-                && PeerFeatures::from_record(&protocol_features.first_record())
-                    == protocol_features
+        assert_eq!(
+            PeerFeatures::from_record(&protocol_features.first_record()),
+            Ok(PeerFeatures::local())
         );
-        assert!(
-            !PeerFeatures::from_record(&[0]).has_history(),
-            "older releases announce no features"
-        );
-        assert!(
-            protocol_features.has_sector_size()
-                && !PeerFeatures::from_record(&[0, 1]).has_sector_size()
-        );
-        assert!(
-            !protocol_features.needs_checksums()
-                && PeerFeatures::from_record(&[0, 15]).needs_checksums()
-        );
-        assert!(protocol_features.accepts_retained_report());
-        assert!(!PeerFeatures::from_record(&[0, !16]).accepts_retained_report());
         ((ours, theirs), (seal, unseal))
     }
 
@@ -283,6 +244,16 @@ mod tests {
         let mut out = vec![0; record.len()];
         let length = unseal.decrypt(record, &mut out)?;
         Ok(out[..length].to_vec())
+    }
+
+    #[test]
+    fn a_peer_without_a_required_feature_is_refused() {
+        for record in [&[0][..], &[0, 3], &[0, 15], &[0, !16]] {
+            assert_eq!(
+                PeerFeatures::from_record(record),
+                Err(StreamError::Outdated)
+            );
+        }
     }
 
     #[test]
@@ -346,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn records_without_aes_are_the_noise_transport_messages_of_earlier_releases() {
+    fn records_without_aes_are_noise_transport_messages() {
         let (cluster, a, b) = (
             HandshakeParameters::new("c", b"", 0),
             Key::generate(),
@@ -357,7 +328,9 @@ mod tests {
             respond(&b, &cluster, 7, &first[HEADER_BYTES..]).unwrap();
         old.read_message(&second[2..], &mut [0; 256]).unwrap();
         let mut old = old.into_transport_mode().unwrap();
-        PeerFeatures::from_record(&[0, 3]).negotiate_cipher(&mut seal, &mut unseal);
+        PeerFeatures::from_record(&[0, 59])
+            .unwrap()
+            .negotiate_cipher(&mut seal, &mut unseal);
         for n in 1..=REKEY + 1 {
             let (mut buffer, mut out) = ([0; 32], Vec::new());
             let length = old.write_message(&n.to_be_bytes(), &mut buffer).unwrap();

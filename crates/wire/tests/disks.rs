@@ -96,7 +96,7 @@ fn register_format() {
         assert_eq!(bytes[end..end + 8], fnv1a(&bytes[..end]).to_be_bytes());
         assert!(bytes[end + 8..512].iter().all(|byte| *byte == 0) && bytes[..512] == bytes[512..]);
         assert_eq!(read(&[bytes, bytes].concat(), 77), Ok((sequence, kept)));
-        // The voter list follows, where the first release wrote zeros.
+        // The voter list follows, where a stored register may have zeros.
         let kept = StoredRegister {
             voters: Some(16),
             ..kept

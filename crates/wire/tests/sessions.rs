@@ -1,4 +1,4 @@
-//! Pins the datagram headers, and checks that an initiation recorded from the first release is still accepted.
+//! Pins the datagram headers, and checks that a recorded initiation without a version is refused.
 
 mod common;
 
@@ -54,17 +54,12 @@ fn datagrams() {
 }
 
 #[test]
-fn an_initiation_from_the_first_release_is_accepted() {
+fn an_initiation_without_a_version_is_refused() {
     let first = unhex(include_str!("first-message.hex").trim());
-    let answer = endpoint(2, 1, Service::Vote)
-        .receive(Duration::ZERO, &first)
-        .send;
-    assert_eq!(answer.len(), 1, "the recorded key is still recognised");
-    assert!(
-        endpoint(3, 1, Service::Vote)
-            .receive(Duration::ZERO, &first)
-            .send
-            .is_empty(),
-        "for another node"
+    let receive = |node| endpoint(node, 1, Service::Vote).receive(Duration::ZERO, &first);
+    assert_eq!(
+        (receive(2).outdated, receive(2).send),
+        (Some(NodeId(1)), vec![])
     );
+    assert_eq!(receive(3), Default::default(), "for another node");
 }

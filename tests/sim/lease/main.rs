@@ -30,24 +30,6 @@ struct Args {
     table: Option<String>,
 }
 
-/// Translates the former name of a seeded fault, which `--faults` still accepts.
-fn current_fault_name(name: String) -> String {
-    let current = match name.as_str() {
-        "AnyCopyLeads" => "OutOfSyncPromoted",
-        "AnybodysBallot" => "ForeignBallotAccepted",
-        "HandedToAnyCopy" => "HandoverToOutOfSync",
-        "IneligibleShoots" => "IneligibleFences",
-        "JoinOnOneWord" => "JoinFromOnePeer",
-        "LifeUsedTwice" => "IncarnationReused",
-        "NoAbstention" => "NoBackoff",
-        "OldGateHauntsNewTenure" => "OldGateEndsNewTerm",
-        "ProofForAnyLife" => "ProofForAnyIncarnation",
-        "ProofForWhatCameLater" => "ProofForLaterIncarnation",
-        _ => return name,
-    };
-    current.to_owned()
-}
-
 fn parse() -> Result<Args, String> {
     let mut all = Args {
         from: 1,
@@ -60,7 +42,6 @@ fn parse() -> Result<Args, String> {
         if arg == "--faults" {
             all.faults = Some(
                 args.next_if(|name| !name.starts_with("--"))
-                    .map(current_fault_name)
                     .unwrap_or_default(),
             );
             continue;

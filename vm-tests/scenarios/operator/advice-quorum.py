@@ -24,7 +24,7 @@ with subtest("two nodes are gone for good"):
     witness.succeed("systemctl stop hotspare-leased hotspare-arbiter hotspare-heartbeat")
     witness.succeed("rm -rf /etc/hotspare/* /var/lib/hotspare/* /var/lib/hotspare-arbiter/* /var/lib/hotspare-keep/*; sync -f /etc")
     witness.crash()
-    beta.succeed("""echo '{"op":"leave","keep":[]}' | hotspare node; rm /etc/hotspare/node.key; sync -f /etc""")
+    beta.succeed("""echo '{"recipient":{},"op":"leave","keep":[]}' | hotspare node; rm /etc/hotspare/node.key; sync -f /etc""")
     beta.fail("test -e /etc/hotspare/cluster.kdl")
     beta.crash()
     follow(alpha, "if beta and witness are gone for good")

@@ -29,7 +29,7 @@ with subtest("a standby that fails a check is not eligible"):
 
 with subtest("a primary that fails a check hands over once the standby passes"):
     alpha.succeed("touch /run/broken")
-    witness.wait_until_succeeds("(hotspare status --json || true) | grep 'leads; check exec'")
+    witness.wait_until_succeeds("(hotspare status --json || true) | grep 'serving; check exec'")
     beta.succeed("rm /run/broken")
     beta.wait_for_unit("cluster-up.service")
     refused(alpha, "check exec /bin/sh failed")

@@ -97,7 +97,7 @@ with subtest("too much data is refused"):
 with subtest("a takeover completes an interrupted change, and a returning node keeps its newer file"):
 
     def entries():
-        request = json.dumps({"op": "footprint", "group": "default", "act": {"action": "list"}})
+        request = json.dumps({"op": "footprint", "recipient": {}, "group": "default", "act": {"action": "list"}})
         return json.loads(json.loads(alpha.succeed(f"echo '{request}' | hotspare node"))["text"])["entries"]
 
     beta.succeed("systemctl stop hotspare-footprint; echo 4 > /etc/shop/a")

@@ -59,7 +59,7 @@ with subtest("a file that a user can change is a finding, and its good copy is r
     refused(beta, "hotspare doctor", 1, f"{FILE} belongs to nobody")
     t.assertEqual(beta.succeed(f"stat -c '%a %U' {GOOD}").strip(), "644 root")
     beta.succeed(f"chown root:hotspare {FILE}; chmod 640 {FILE}; systemctl restart hotspare-keep")
-    beta.succeed(f"""jq -cRs '{{op: "install", text: ., open: false}}' {FILE} | hotspare node | grep done""")  # the far end of `hotspare push`
+    beta.succeed(f"""jq -cRs '{{op: "install", recipient: {{}}, text: ., open: false}}' {FILE} | hotspare node | grep done""")  # the far end of `hotspare push`
     t.assertEqual(beta.succeed(f"stat -c '%a %U:%G' {FILE} {GOOD}"), "640 root:hotspare\n" * 2)
     beta.succeed(f"chown root:root {FILE}; chmod 644 {FILE}")
 

@@ -64,7 +64,7 @@ impl ClusterVoter {
         }
     }
 
-    /// Lists the primaries that have a lease from this voter, and whose release can answer.
+    /// Lists the primaries that have a lease from this voter.
     fn holders(&self, now: Timestamp) -> impl Iterator<Item = (&Group, NodeId)> {
         self.groups
             .values()
@@ -72,6 +72,6 @@ impl ClusterVoter {
                 VoterState::Voting(voter) => Some((&group_voter.group, voter.live(now)?.holder)),
                 _ => None,
             })
-            .filter(|(group, holder)| !group.is_lock() && self.clients.reads_leave(*holder))
+            .filter(|(group, _)| !group.is_lock())
     }
 }

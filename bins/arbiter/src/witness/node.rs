@@ -43,16 +43,7 @@ pub(super) fn serve() -> Result<Exit> {
 
 /// Returns the configuration file that `request` is meant for.
 fn select(recipient: Option<Recipient>, request: Option<&NodeRequest>) -> Result<PathBuf> {
-    if recipient.is_none()
-        && matches!(
-            request,
-            Some(NodeRequest::Install { .. } | NodeRequest::Leave { .. })
-        )
-    {
-        clusters::ensure_unambiguous()?;
-    }
-
-    let recipient = recipient.unwrap_or_default();
+    let recipient = Recipient::require(recipient)?;
     let file = recipient
         .selector()
         .select(&clusters::installed(), || false)?;
@@ -321,7 +312,7 @@ mod tests {
         let line = encode(&facts(&directory.path().join("cluster.kdl")).unwrap());
         let reply = serde_json::from_str(&line).unwrap();
         assert!(
-            matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang"))
+            matches!(reply, NodeReply::Facts(facts) if facts.standalone && !facts.is_outdated())
         );
     }
 

@@ -1,6 +1,6 @@
 //! `hotspare config`: list, compare, restore and synchronise revisions of the configuration.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest, read_state};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest};
 use hotspare_cluster::refuse;
 use hotspare_cluster::reversal::{self, Route};
 use hotspare_daemon::{identity, print};
@@ -15,7 +15,7 @@ use kdl::KdlDocument;
 
 pub fn run(command: ConfigCommand) -> Result<Exit> {
     let host = identity::host_name()?;
-    let local = read_state(&Ssh, &host)?;
+    let local = Node::ssh(&host).config_state()?;
     if local.active.is_empty() {
         fail!(
             Config,
@@ -72,7 +72,7 @@ pub fn run(command: ConfigCommand) -> Result<Exit> {
 fn list(local: &ConfigState) -> Result<Exit> {
     let mut active_on = Vec::new();
     for node in parse(&local.active)?.active_nodes() {
-        match read_state(&Ssh, &node.name) {
+        match Node::ssh(&node.name).config_state() {
             Ok(state) => active_on.push((node.name.clone(), state.revisions.last().cloned())),
             Err(error) => say_error!("hotspare: warning: {}: {}", node.name, error.reason),
         }
@@ -101,9 +101,7 @@ fn list(local: &ConfigState) -> Result<Exit> {
                 "{name} has revision {}, which this node has not applied",
                 revision.number
             ),
-            None => say!(
-                "{name} keeps no revisions: it has no configuration or runs an earlier release"
-            ),
+            None => say!("{name} keeps no revisions: it has no configuration"),
         }
     }
     Ok(Exit::Done)

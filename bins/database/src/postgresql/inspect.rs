@@ -26,7 +26,7 @@ pub fn publish(instance: &Instance, settings: &Settings) -> Result {
     )
 }
 
-/// Returns the primary's settings, unless it has just started or runs release 0.3.0.
+/// Returns the primary's settings, unless it has just started.
 pub fn published(
     instance: &Instance,
     cluster: &GroupClient,

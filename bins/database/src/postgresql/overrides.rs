@@ -75,7 +75,6 @@ pub fn tidy(instance: &Instance) -> Result {
         &instance.read_private(FILE)?,
         &LIMITS.map(|(name, _)| (name, None)),
     );
-    // Release 0.3.0, which manages the primary until the first switchover after an upgrade, uses `ALTER SYSTEM`.
     let Some(names) = conf::settings(&text).remove(NAMES) else {
         return Ok(());
     };

@@ -115,9 +115,8 @@ fn layout(
     cluster: &GroupClient,
     primary: &Peer,
 ) -> Result<(u64, Vec<External>)> {
-    // A primary that release 0.3.0 has promoted tells only the size of the default tablespace.
-    let tablespaces = "SELECT oid, CASE WHEN spcname = 'pg_default' OR pg_has_role('pg_read_all_stats', 'USAGE') \
-        THEN pg_tablespace_size(oid) ELSE 0 END, pg_tablespace_location(oid) FROM pg_tablespace";
+    let tablespaces =
+        "SELECT oid, pg_tablespace_size(oid), pg_tablespace_location(oid) FROM pg_tablespace";
     let mut inside = 0;
     let mut externals = Vec::new();
     for row in instance.ask(cluster, primary, tablespaces)?.lines() {

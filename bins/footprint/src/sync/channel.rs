@@ -94,8 +94,6 @@ pub struct Offer {
     /// The digest of the index, or zero while that is outdated.
     pub id: u64,
     index: Vec<u8>,
-    /// The same in compressed form, for a request that has a `length`. Release 0.6.0 neither sets nor reads that.
-    pub short_index: Option<Vec<u8>>,
     /// The items that follow the index.
     pub contents: Vec<Vec<u8>>,
 }
@@ -108,11 +106,7 @@ impl Offer {
 
     /// Replies to a request. One for another offer, or for no item, only learns the current id.
     pub fn answer(&self, request: &Message) -> Vec<Message> {
-        let index = match &self.short_index {
-            Some(short) if request.length != 0 => short,
-            _ => &self.index,
-        };
-        let item = [index]
+        let item = [&self.index]
             .into_iter()
             .chain(&self.contents)
             .nth(request.item as usize);
@@ -178,7 +172,7 @@ impl Download {
             offer: self.offer,
             item: missing.unwrap_or(u64::MAX),
             offset: self.partial.len() as u64,
-            length: 1,
+            length: 1, // asks for the compressed index
             ..Message::default()
         }))
     }

@@ -13,10 +13,11 @@ pub fn compress(bytes: &[u8]) -> Vec<u8> {
     compress_to_vec_zlib(bytes, 3)
 }
 
-/// Reads an index, which release 0.6.0 does not compress.
+/// Reads a compressed index.
 pub fn read_index(bytes: &[u8]) -> io::Result<Index> {
-    let json = decompress_to_vec_zlib_with_limit(bytes, ITEM_MAX);
-    Ok(serde_json::from_slice(json.as_deref().unwrap_or(bytes))?)
+    let json = decompress_to_vec_zlib_with_limit(bytes, ITEM_MAX)
+        .map_err(|error| io::Error::other(error.to_string()))?;
+    Ok(serde_json::from_slice(&json)?)
 }
 
 /// Joins contents, each after its length.

@@ -10,7 +10,6 @@ use hotspare_footprint::copy::fallback::WorkingSet;
 use hotspare_footprint::copy::merge::{Index, Merge, Paths, Standby};
 use hotspare_footprint::copy::sandbox::{Check, Lock};
 use hotspare_footprint::copy::{self, Contents, ancestors};
-use hotspare_footprint::files::digest;
 use hotspare_footprint::{load, places, versions};
 use hotspare_ipc::health::start_findings;
 use hotspare_protocol::footprint::Replacement;
@@ -57,35 +56,12 @@ pub struct Follower {
 }
 
 impl Primary<'_> {
-    /// Returns the contents of `paths`, once they have arrived.
-    fn contents(&mut self, me: &str, paths: &Paths) -> Option<Contents> {
-        let entries = &self.index.tree.entries;
-        let position = self
-            .index
-            .edits
-            .iter()
-            .flatten()
-            .position(|(peer, _)| peer == me);
-        let items = match position {
-            Some(position) => vec![INDEX + 1 + (entries.len() + position) as u64],
-            None => {
-                let numbered = entries.keys().zip(INDEX + 1..);
-                let wanted = numbered.filter(|(path, _)| paths.contains(*path));
-                wanted.map(|(_, item)| item).collect()
-            }
-        };
-        self.download.want(items.clone());
-
-        let mut contents = Contents::new();
-        for item in items {
-            let bytes = self.download.items.get(&item)?;
-            if position.is_some() {
-                contents = unbundle(bytes);
-            } else {
-                contents.insert(digest(bytes), bytes.clone());
-            }
-        }
-        Some(contents)
+    /// Returns the contents of the files that were edited for `me`, once they have arrived.
+    fn contents(&mut self, me: &str) -> Option<Contents> {
+        let position = self.index.edits.keys().position(|peer| peer == me)?;
+        let item = INDEX + 1 + (self.index.tree.entries.len() + position) as u64;
+        self.download.want(vec![item]);
+        self.download.items.get(&item).map(|bytes| unbundle(bytes))
     }
 }
 
@@ -143,7 +119,7 @@ impl Follower {
                 report = Some(known.report.clone());
                 continue;
             }
-            let Some(contents) = primary.contents(&files.me, &all) else {
+            let Some(contents) = primary.contents(&files.me) else {
                 report.get_or_insert(format!("has not received {paths} from {name} yet"));
                 break;
             };

@@ -213,7 +213,7 @@ fn a_refused_change_is_refused_on_every_path() {
         ),
     ] {
         let machine = Machine::new(case);
-        let request = serde_json::json!({"op": "foresee", "text": machine.after});
+        let request = serde_json::json!({"op": "foresee", "recipient": {}, "text": machine.after});
         machine.write("request", &format!("{request}\n"));
 
         let mut outputs = vec![

@@ -6,6 +6,7 @@ use futures_util::FutureExt;
 use hotspare_core::NodeId;
 use hotspare_core::lease::Input;
 use hotspare_core::message::FromVoter;
+use hotspare_core::takeover::VoteEvidence;
 use hotspare_daemon::datagrams::UdpSockets;
 use hotspare_daemon::{clock, identity};
 use hotspare_wire::{Batch, Frame, FrameBody, StartMessage, decode};
@@ -42,6 +43,15 @@ impl Daemon {
             (&mut self.peers, &mut self.to_peers)
         };
         let received = endpoint.receive_from(now, datagram, &|node| routes.classify(node, source));
+        if let Some(node) = received.outdated {
+            identity::log_outdated(&self.config, node);
+            // Only a response shows that the peer is running, because an initiation can be replayed.
+            if !from_voter && !endpoint.is_addressed(datagram) {
+                for run in self.groups.values_mut() {
+                    run.eligibility.record_outdated_peer(node);
+                }
+            }
+        }
         for (node, bytes) in received.send {
             out.raw.push((bytes, routes.for_reply(node, source)));
         }
@@ -72,10 +82,10 @@ impl Daemon {
         frames: Vec<Frame>,
         out: &mut Outgoing,
     ) {
-        let mut disk_test = None;
+        let mut disk_test = VoteEvidence::Untested;
         for Frame { group, body } in frames {
             if let FrameBody::DiskTest(result) = body {
-                disk_test = Some(result);
+                disk_test = result;
                 continue;
             }
             if let FrameBody::Echo(sent) = body {
@@ -99,8 +109,7 @@ impl Daemon {
                 }
                 FrameBody::FromVoter(message) if from_voter => {
                     let timetable = run.config.timetable;
-                    let vote = disk_test
-                        .map(|disk| disk.with_round_trip(self.round_trips.median(from), timetable));
+                    let vote = disk_test.with_round_trip(self.round_trips.median(from), timetable);
                     run.eligibility.record_vote(now, from, vote);
                     if let FromVoter::Renewed { lease, .. } = message {
                         run.eligibility.record_renewal(from, lease, timetable.lease);
@@ -117,11 +126,7 @@ impl Daemon {
                 }
                 _ if from_voter => {}
 
-                FrameBody::Peer(message) => {
-                    run.lease
-                        .note_mark_reader(from, self.peers.reads_pin_marks(from));
-                    self.input(group, Input::Peer { from, message }, out);
-                }
+                FrameBody::Peer(message) => self.input(group, Input::Peer { from, message }, out),
                 FrameBody::Candidate(report) => {
                     let has_changed = run.peers.get(from) != Some(&report);
                     run.timers.merge(&report.timers);

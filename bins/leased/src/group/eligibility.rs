@@ -38,6 +38,8 @@ pub struct Eligibility {
     accounts: Accounts,
     machine: MachineCheck,
     bad_links: Vec<Reason>,
+    /// The latest candidate whose handshake was refused as outdated, and when.
+    outdated_peer: Option<(NodeId, Timestamp)>,
     /// The loaded units come from a configuration other than the active one.
     has_outdated_units: bool,
     margins: LeaseMargins,
@@ -89,7 +91,11 @@ impl Eligibility {
         Input::Tick
     }
 
-    pub fn record_vote(&mut self, now: Duration, voter: NodeId, vote: Option<VoteEvidence>) {
+    pub fn record_outdated_peer(&mut self, node: NodeId) {
+        self.outdated_peer = Some((node, clock::now()));
+    }
+
+    pub fn record_vote(&mut self, now: Duration, voter: NodeId, vote: VoteEvidence) {
         self.evidence.record_reply(now, voter, vote);
     }
 
@@ -345,6 +351,18 @@ impl GroupDriver {
             let start = self.readiness.start().filter(|start| !start.is_booting);
             observed.extend(start.and_then(|start| start.reason(now)));
         }
+        // It looks unreachable, but may be the primary.
+        if let Some((node, at)) = self.eligibility.outdated_peer
+            && is_standby(self.lease.phase())
+            && now.longest_since(at) < REPORT_LIFETIME + self.config.timetable.lease
+        {
+            let text = format!(
+                "{} runs a release before {}; upgrade it",
+                config.node_name(node),
+                hotspare_wire::Release::OLDEST
+            );
+            observed.push(Reason::new(Cause::NotStandby, text));
+        }
         observed.extend(self.differences_from_primary(config, now));
         observed.extend(self.other_budgets(config, now));
         observed.extend_from_slice(&self.eligibility.bad_links);
@@ -545,8 +563,8 @@ impl GroupDriver {
             crate::services::recovery::report(&self.supervisor, &self.view());
         let report = CandidateReport {
             config: config.digest,
-            settings: Some(config.settings),
-            evidence: Some(self.evidence(&status, devices)),
+            settings: config.settings,
+            evidence: self.evidence(&status, devices),
             primary: matches!(status.phase, PhaseName::Held | PhaseName::Yielding),
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
             stopping: self.is_handing_over().then(|| self.strays.stopping()),
@@ -555,7 +573,7 @@ impl GroupDriver {
                 || self.replicas.may_have_data(&self.config),
             uids: self.eligibility.accounts.in_use.clone(),
             faulty_units,
-            recovery: Some(recovery),
+            recovery,
             server_units: self.supervisor.server_units(),
             reasons: self.reasons(&status, me),
         };
@@ -577,7 +595,7 @@ impl GroupDriver {
             .or_else(|| self.peers.primary()?.report.stopping.clone())
     }
 
-    /// Returns the reasons of any candidate, or `None` if it is unreachable or runs an older release.
+    /// Returns the reasons of any candidate, or `None` if it is unreachable.
     pub(super) fn reasons_of(
         &self,
         node: NodeId,

@@ -26,10 +26,7 @@ impl Peer {
     }
 
     pub fn seeks_successor(&self) -> bool {
-        self.report
-            .recovery
-            .as_ref()
-            .is_some_and(|it| it.seeks_successor)
+        self.report.recovery.seeks_successor
     }
 
     pub fn is_serving(&self) -> bool {
@@ -80,12 +77,12 @@ impl PeerReports {
             .is_some_and(|peer| peer.is_serving() && !peer.reports(Cause::NotServing))
     }
 
-    /// Returns why `node` has given up the group. An older release names no failed start, so it gets another try.
+    /// Returns why `node` has given up the group.
     pub fn attempt(&self, node: NodeId) -> Attempt {
         let Some(report) = self.get(node).filter(|it| !it.faulty_units.is_empty()) else {
             return Attempt::default();
         };
-        let recovery = report.recovery.clone().unwrap_or_default();
+        let recovery = report.recovery.clone();
         Attempt {
             epoch: recovery.left_in.max(1),
             faulty_units: report.faulty_units.clone(),

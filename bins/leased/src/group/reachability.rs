@@ -36,7 +36,7 @@ impl OutageTracker {
         }
     }
 
-    /// Returns the observed outage of the takeover from `previous`, unless that node runs an earlier release.
+    /// Returns the observed outage of the takeover from `previous`.
     pub fn takeover_outage(&self, previous: NodeId) -> Option<Duration> {
         let (node, outage) = self.takeover.as_ref()?;
         (*node == previous).then(|| outage.end.saturating_sub(outage.start))

@@ -118,7 +118,7 @@ impl Readiness {
     }
 
     /// Describes a replica unit that systemd does not report as active.
-    /// The prefix is frozen: see crates/operations/src/legacy.rs.
+    /// `hotspare force` matches on the prefix.
     pub fn inactive_replica(&self, group: &Group) -> Option<Reason> {
         let unit = &group.replica.as_ref()?.unit;
         self.missing.inactive.contains(unit).then(|| {

@@ -1,7 +1,7 @@
 //! Remembers which group has the in-sync set of a `replica` unit, so that no other group promotes it (U9).
 //!
 //! The file `GROUP.begun` exists once the group's data has moved on from its first node, and contains the name of the
-//! unit. Releases up to 0.3.0 leave it empty. A volume needs no such record, because its metadata names its set.
+//! unit. A stored file may be empty. A volume needs no such record, because its metadata names its set.
 
 use crate::background;
 use hotspare_config::{Config, Group};
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_empty_file_of_an_older_release_prevents_only_a_new_generation() {
+    fn an_empty_file_prevents_only_a_new_generation() {
         assert_eq!(open("", "new", Some("db.service")), ([true, false], None));
         assert_eq!(
             open("", "old", Some("db.service")),

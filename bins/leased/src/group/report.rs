@@ -145,7 +145,7 @@ impl GroupDriver {
             condition,
             paused: status.paused,
             voters,
-            state: self.legacy_state(config, &status, me),
+            state: self.summary(config, &status, me),
             failed,
             moved: if is_primary(condition) { moved } else { None },
             catching_up: self

@@ -88,7 +88,7 @@ fn start_time(group: &str) -> Option<SystemTime> {
 }
 
 /// Returns the resources of the units that started the gate, which systemd may have generated from another file than
-/// this daemon has loaded. The gate of an earlier release names none.
+/// this daemon has loaded.
 fn gate_resources(group: &str) -> ResourceSet {
     read_resources(file(group, "resources"))
 }

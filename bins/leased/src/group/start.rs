@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Interval between queries to another node.
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
-/// A node that does not reply within this time is unreachable or runs an older release.
+/// A node that does not reply within this time is unreachable.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A longer start is reported as failed. It is not aborted, because a database may be in recovery.
 const START_TIMEOUT: Duration = Duration::from_secs(120);

@@ -58,20 +58,11 @@ impl GroupDriver {
                 .map_or(String::new(), |id| config.node_name(id).to_owned()),
             epoch: status.epoch.0,
             quorum: status.quorum,
-            state: self.legacy_state(config, &status, me),
+            state: self.summary(config, &status, me),
         }
     }
 
-    pub(super) fn legacy_state(&self, config: &Config, status: &Status, me: &Node) -> String {
-        self.wording(config, status, me).legacy_state()
-    }
-
-    fn wording<'a>(
-        &'a self,
-        config: &'a Config,
-        status: &'a Status,
-        me: &Node,
-    ) -> StateWording<'a> {
+    pub(super) fn summary(&self, config: &Config, status: &Status, me: &Node) -> String {
         StateWording {
             config,
             group: &self.config,
@@ -86,8 +77,8 @@ impl GroupDriver {
                 .elsewhere
                 .and_then(|node| self.peers.get(node))
                 .is_some_and(|report| report.has_config(config.digest, config.settings)),
-            unhealthy: &self.fitness.health().problem,
         }
+        .summary()
     }
 
     /// Describes the units that are not running on the primary.
@@ -138,10 +129,11 @@ impl GroupDriver {
             .iter()
             .map(|name| self.candidate_summary(config, me, &status, name, age));
 
+        let summary = self.summary(config, &status, me);
         GroupStatus {
             name: self.config.name.clone(),
             role: role(&self.config, &status),
-            state: self.legacy_state(config, &status, me),
+            state: summary.clone(),
             holder: holder.map(|id| config.node_name(id).into()),
             epoch: status.epoch.0,
             lease_ms: millis(self.config.timetable.lease),
@@ -173,7 +165,7 @@ impl GroupDriver {
             lease_margin_ms: self.eligibility.least_margin().map(millis),
             why: self.why.clone(),
             reachability: self.outages.monitor.summary(config, uptime()),
-            summary: self.wording(config, &status, me).summary(),
+            summary,
             stopping: self.handover_progress(),
             paused: status.paused,
             pin: self.pin_summary(config),
@@ -196,10 +188,7 @@ impl GroupDriver {
             true => {
                 Some(self.evidence(status, fence_evidence(config, &self.config, me, status.at)))
             }
-            false => self
-                .peers
-                .get(id)
-                .and_then(|report| report.evidence.clone()),
+            false => self.peers.get(id).map(|report| report.evidence.clone()),
         };
 
         CandidateSummary {
@@ -217,7 +206,7 @@ impl GroupDriver {
                 && self
                     .peers
                     .get(id)
-                    .is_some_and(|it| it.settings == Some(config.settings) && !it.has_managed_data),
+                    .is_some_and(|it| it.settings == config.settings && !it.has_managed_data),
             reasons: self.reasons_of(id, status, me),
             silent_ms: peer
                 .and_then(|peer| peer.silent_for)

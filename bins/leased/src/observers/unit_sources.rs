@@ -17,7 +17,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns whether the units of `group` come from a configuration other than the one with the digest `active`. The
-/// digest is missing during a daemon-reload, and after the generator of an earlier release.
+/// digest is missing during a daemon-reload.
 fn has_other_source(sources: &Path, group: &str, active: &str) -> bool {
     std::fs::read_to_string(sources.join(format!("{group}.digest")))
         .is_ok_and(|digest| digest != active)

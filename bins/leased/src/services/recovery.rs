@@ -134,10 +134,8 @@ impl View<'_> {
                 let mut restrictions = report.reasons.iter().filter(|it| it.restricts());
                 match restriction(&report.reasons) {
                     Some(EligibilityImpact::LastResort) => last_resorts.push(standby(true)),
-                    // Older releases do not end their backoff on request.
                     Some(EligibilityImpact::Ineligible)
-                        if report.recovery.is_some()
-                            && restrictions.all(|it| it.cause == Cause::Backoff) =>
+                        if restrictions.all(|it| it.cause == Cause::Backoff) =>
                     {
                         eligible.push(standby(false))
                     }

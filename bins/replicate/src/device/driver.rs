@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(
             choose(Frontend::Device, SectorSizes::default(), BOTH),
             UBLK_FIRST,
-            "a volume of the first release"
+            "a volume without recorded sector sizes"
         );
     }
 

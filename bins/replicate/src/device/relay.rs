@@ -10,7 +10,7 @@
 //! one engine connection, so requests have a single order, also on replay. A reader that saw two writes to one block
 //! therefore never sees the first again (R1). A single thread polls all sockets and forwards requests in batches.
 //!
-//! The relay is needed for a ublk device and for the engine of an earlier release. Otherwise it lends all clients to the
+//! The relay is needed for a ublk device. Otherwise it lends all clients to the
 //! engine ([`Lender`]) and stays idle. It never does both, because that would break the single order.
 
 use super::lender::{Lender, LentClient};

@@ -44,8 +44,7 @@ pub fn follow(
     }
 }
 
-/// Sends findings on a connection of their own, because an older lease client rejects the request. They are valid while
-/// the returned connection is open.
+/// Sends findings on a connection of their own. They are valid while the returned connection is open.
 fn send_findings(client: Option<Client>, request: &ControlRequest) -> Option<Client> {
     let mut client = client.or_else(|| Client::leased().ok())?;
     client.set_timeout(Some(REPLY_TIMEOUT)).ok()?;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A standby reports its write latency as [`ToPrimary::Grown`], with this offset plus the microseconds as the size.
-/// Earlier releases ignore it, because no volume is that large.
+/// No volume is that large.
 pub const LATENCY_REPORT: u64 = 1 << 63;
 
 /// The measurements and findings of one volume.

@@ -208,7 +208,7 @@ fn accept(
         peer: peer.id,
         seal,
         unseal,
-        features: PeerFeatures::from_record(&seen[..length]),
+        features: PeerFeatures::from_record(&seen[..length]).map_err(io::Error::other)?,
     })
 }
 
@@ -236,12 +236,10 @@ fn hand_over(
     features.negotiate_cipher(&mut seal, &mut unseal);
     socket.set_read_timeout(None)?;
     let session = network.sessions.fetch_add(1, Ordering::Relaxed);
-    let connection = PeerConnection::new(socket, seal, unseal, features, call);
-    let counts = features.has_history();
+    let connection = PeerConnection::new(socket, seal, unseal, call);
     network.sender.send(EngineEvent::Connected {
         peer,
         session,
-        counts,
         connection: Box::new(connection),
     })
 }

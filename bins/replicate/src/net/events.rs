@@ -26,7 +26,6 @@ pub enum EngineEvent {
     Connected {
         peer: NodeId,
         session: u64,
-        counts: bool,
         connection: Box<PeerConnection>,
     },
     /// The connection to `peer` is about to move to another link, for this reason if the old one is bad.

@@ -163,7 +163,10 @@ mod tests {
         });
         let sent: Vec<Vec<u8>> = sent.into();
         let each: Vec<Vec<u8>> = sent.iter().map(|message| framed(message)).collect();
-        for features in [PeerFeatures::local(), PeerFeatures::from_record(&[0])] {
+        for features in [
+            PeerFeatures::local(),
+            PeerFeatures::from_record(&[0, !4]).unwrap(),
+        ] {
             for (parts, step) in [
                 (&each, 1001),
                 (&each, 1 << 20),

@@ -4,7 +4,6 @@
 //! can therefore give them to another process.
 //!
 //! A message is one byte: the position of the kernel's device among its clients, counted from 1, or 0 if there is none.
-//! Releases before 0.4.0 send 0 and ignore it.
 
 use crate::net::connection::Connection;
 use crate::net::nbd::{CONNECTIONS_MAX, protocol_error};

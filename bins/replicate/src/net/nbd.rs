@@ -186,7 +186,6 @@ pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Exp
 
         match (word(12), export) {
             (1, _) if word(8) == LEND_OPTION => mode = Mode::Lending,
-            _ if word(8) == LEND_OPTION => {} // an earlier release
             (1, Some((size, trims))) => {
                 return Ok((
                     Export {
@@ -212,7 +211,7 @@ pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Exp
                 };
                 let info =
                     SectorSizes::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
-                sectors = info.unwrap_or_default(); // the first release reports its block size here
+                sectors = info.ok_or_else(|| protocol_error("invalid sector sizes"))?;
             }
             (3, _) => {}
             _ => return Err(protocol_error(String::from_utf8_lossy(&data))),

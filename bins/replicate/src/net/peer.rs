@@ -4,12 +4,10 @@ use crate::net::inbox::Inbox;
 use crate::net::sockets::{Interest, Poll, SendQueue};
 use hotspare_backing::buffer::Shared;
 use hotspare_core::Checkpoint;
-use hotspare_volume::codec::{
-    Message, decode, encode_to_primary, encode_to_replica, encode_without_checksums,
-};
+use hotspare_volume::codec::{Message, decode, encode_to_primary, encode_to_replica};
 use hotspare_volume::geometry::SECTOR;
-use hotspare_volume::{HOLE, SectorSizes, ToPrimary, ToReplica};
-use hotspare_wire::stream::{Decryptor, Encryptor, PeerFeatures};
+use hotspare_volume::{ToPrimary, ToReplica};
+use hotspare_wire::stream::{Decryptor, Encryptor};
 use std::io;
 use std::net::{IpAddr, TcpStream};
 use std::sync::mpsc::Sender;
@@ -26,8 +24,6 @@ pub enum SessionEvent {
 pub struct PeerConnection {
     socket: TcpStream,
     seal: Encryptor,
-    /// The protocol features that the peer supports.
-    features: PeerFeatures,
     inbox: Inbox,
     out: SendQueue,
     /// Whether `out` holds a message that the peer waits for.
@@ -46,13 +42,11 @@ impl PeerConnection {
         socket: TcpStream,
         seal: Encryptor,
         unseal: Decryptor,
-        features: PeerFeatures,
         dialer: Option<Sender<SessionEvent>>,
     ) -> PeerConnection {
         PeerConnection {
             socket,
             seal,
-            features,
             inbox: Inbox::new(unseal),
             out: SendQueue::default(),
             urgent: false,
@@ -68,30 +62,7 @@ impl PeerConnection {
         poll.add(&self.socket, number)
     }
 
-    pub fn send_to_replica(&mut self, mut message: ToReplica, bytes: Option<&Shared>) {
-        if let ToReplica::Hello { sectors, .. } = &mut message
-            && !self.features.has_sector_size()
-            && let Some(unsaid) = sectors.take()
-            && unsaid.logical() != SectorSizes::default().logical()
-        {
-            tracing::warn!(
-                "the volume has {unsaid}, but a peer runs an older release that would expose {}. Upgrade it before \
-                 it becomes primary.",
-                SectorSizes::default()
-            );
-        }
-
-        // An older release would hash the whole range. One sector is enough for it to report a mismatch.
-        if let ToReplica::Check {
-            range,
-            digest: HOLE,
-            ..
-        } = &mut message
-            && !self.features.finds_holes()
-        {
-            range.len = SECTOR;
-        }
-
+    pub fn send_to_replica(&mut self, message: ToReplica, bytes: Option<&Shared>) {
         // Flush progress only lets the peer clear bits, so it shares a packet with the next message.
         self.urgent |= match &message {
             ToReplica::Durable(progress) => {
@@ -102,21 +73,12 @@ impl PeerConnection {
 
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         self.traffic += bytes.len() as u64;
-        let encode = if self.features.needs_checksums() {
-            encode_to_replica
-        } else {
-            encode_without_checksums
-        };
-        let head = encode(&message, bytes);
+        let head = encode_to_replica(&message, bytes);
         self.seal.encrypt_parts(&[&head, bytes], self.out.tail());
         self.out.flush_if_large(bytes.len(), &mut self.socket);
     }
 
     pub fn send_to_primary(&mut self, message: &ToPrimary) {
-        if matches!(message, ToPrimary::Retained { .. }) && !self.features.accepts_retained_report()
-        {
-            return; // an older release would close the connection, and compares all dirty blocks anyway
-        }
         self.seal
             .encrypt(&encode_to_primary(message), self.out.tail());
         self.urgent = true;

@@ -43,7 +43,7 @@ pub trait Cluster {
 
 pub struct SshCluster {
     id: u64,
-    /// `None` for a node whose release has no sessions.
+    /// `None` for a shared or standalone witness, which has no sessions.
     sessions: RefCell<BTreeMap<String, Option<Sender<()>>>>,
 }
 
@@ -129,12 +129,12 @@ impl Cluster for SshCluster {
             _ if self.sessions.borrow()[node].is_some() => {
                 NodeRequest::Session { id: self.id, act }
             }
-            // An earlier release can run the steps that need no recovery.
+            // A witness without sessions can run the steps that need no recovery.
             SessionAction::Step { request, recovery } if recovery.is_empty() => *request,
             SessionAction::Resume { .. } => return Ok(()),
             _ => fail!(
                 No,
-                "{node}: an earlier version of hotspare is installed; upgrade it"
+                "{node}: it is a shared or standalone witness, which only votes"
             ),
         };
 

@@ -216,7 +216,7 @@ pub fn service_failure(
         let known = || replies.iter().flatten();
         let now = cluster.now();
 
-        // The role does not change while systemd restarts a unit. Earlier releases cannot count restarts.
+        // The role does not change while systemd restarts a unit.
         if let Some((node, group)) =
             known().find(|(node, group)| group.holder.as_ref() == Some(node))
             && let Ok(count) = cluster.node(node).json::<u64>(&NodeRequest::Restarts {

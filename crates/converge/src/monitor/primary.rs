@@ -104,10 +104,7 @@ impl Monitor {
     }
 
     fn begin_step(&mut self, round: &Round, running: &Group, after: &Group) -> Result<Outcome> {
-        let keeps_addresses = running.addresses == after.addresses || gate::can_reload(&after.name);
-        let deferred =
-            active::needs_new_term(running, after).or((!keeps_addresses).then_some("addresses"));
-        if let Some(what) = deferred {
+        if let Some(what) = active::needs_new_term(running, after) {
             let text = format!(
                 "its {what} change at the next switchover (hotspare switchover {})",
                 after.name

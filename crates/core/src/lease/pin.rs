@@ -15,10 +15,10 @@ use crate::id::{Epoch, NodeId, fnv1a};
 use crate::message::{PeerMessage, Pin};
 use crate::time::Timestamp;
 use crate::timetable::Timetable;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The top 24 bits of a ballot's nonce if its proposer may rely on a pin. Voters of every release store it (P14).
+/// The top 24 bits of a ballot's nonce if its proposer may rely on a pin. Voters store it unchanged (P14).
 const PIN_MARK: u64 = 0x0070_696e;
 const MARK_SHIFT: u32 = 40;
 
@@ -73,8 +73,6 @@ pub(super) struct Pinning {
     retry_at: Option<Timestamp>,
     /// The highest pin that each peer has stored.
     echoes: BTreeMap<NodeId, Pin>,
-    /// The peers whose release follows P14.
-    mark_readers: BTreeSet<NodeId>,
     /// The pin and the wish that their holder has last reported as effective.
     reported: Option<(Pin, u64)>,
     /// A goal that needs a refresh with a ballot counter above this one.
@@ -431,20 +429,7 @@ impl Lease {
 
     /// Returns whether no candidate can take over without this node's voter, once a marked refresh is chosen (P4, S3).
     fn are_candidates_bound(&self) -> bool {
-        self.missing_echoes().all(|node| {
-            let is_outdated = self.copies().is_some_and(|set| !set.is_in_sync(node));
-            let obeys_mark = self.pinning.mark_readers.contains(&node);
-            self.departure_needs_pin() && (obeys_mark || is_outdated)
-        })
-    }
-
-    /// Records whether the release of another candidate follows P14.
-    pub fn note_mark_reader(&mut self, node: NodeId, reads_marks: bool) {
-        if reads_marks {
-            self.pinning.mark_readers.insert(node);
-        } else {
-            self.pinning.mark_readers.remove(&node);
-        }
+        self.departure_needs_pin() || self.missing_echoes().next().is_none()
     }
 
     /// Returns whether the pin waits for a refresh.

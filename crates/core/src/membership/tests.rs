@@ -224,6 +224,6 @@ fn a_register_of_another_list_never_votes() {
     }
     assert!(
         !VoterList::of_generation(1, &[A, B, X], &[]).is_compatible(None),
-        "the first release knows no generation"
+        "a register without a list is of generation 0"
     );
 }

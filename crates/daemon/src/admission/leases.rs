@@ -1,6 +1,6 @@
 //! Refuses the changes that would void a lease or a pin, or stop a group on its primary.
 
-use super::{Change, legacy, needs_command};
+use super::{Change, needs_command};
 use hotspare_config::{Config, Group};
 use hotspare_ipc::GroupStatus;
 use hotspare_ipc::status::voter::ClusterStatus;
@@ -116,13 +116,9 @@ pub(super) fn renamed_cluster(change: &Change) -> Option<String> {
 
 /// Returns whether the voter of `disk` refuses it because its header names `cluster`.
 fn disk_records(voter: &ClusterStatus, disk: &str, cluster: &str) -> bool {
-    match voter
+    voter
         .quorum_disk(disk)
-        .and_then(|it| it.recorded_cluster.as_ref())
-    {
-        Some(recorded) => recorded == cluster,
-        None => legacy::disk_records(voter, disk, cluster),
-    }
+        .is_some_and(|it| it.recorded_cluster.as_deref() == Some(cluster))
 }
 
 pub(super) fn endangered_holders(change: &Change) -> Vec<String> {

@@ -250,7 +250,7 @@ impl History {
     }
 
     /// Records that `path` has no version in common with `peer`.
-    pub fn separate(&mut self, peer: &str, path: &str, current: u64) {
+    fn separate(&mut self, peer: &str, path: &str, current: u64) {
         self.agree_on(peer, path, MISSING);
         let lineages = self.lineages.entry(peer.into()).or_default();
         lineages.insert(path.into(), Lineage::starting_with(current));
@@ -267,11 +267,6 @@ impl History {
 
     fn lineage(&self, peer: &str, path: &str) -> Option<&Lineage> {
         self.lineages.get(peer)?.get(path)
-    }
-
-    /// Returns whether `path` has changed here since it was equal on `peer`.
-    pub fn has_changed(&self, peer: &str, path: &str) -> bool {
-        self.lineage(peer, path).is_some()
     }
 
     /// Returns whether the local `path`, which has this fingerprint, may still reach `peer` by itself.
@@ -308,20 +303,14 @@ impl History {
             set_aside: BTreeSet::from_iter(self.set_aside.iter().map(|it| it.path.clone())),
             ..Index::default()
         };
-        let all_edits = index.edits.insert(BTreeMap::new());
         for (peer, lineages) in &self.lineages {
-            let edits = all_edits.entry(peer.clone()).or_default();
-            let changed = index.changed.entry(peer.clone()).or_default();
+            let edits = index.edits.entry(peer.clone()).or_default();
+
             for (path, Lineage { versions, .. }) in lineages {
                 if versions.len() < 2 || tree.root_of(path).is_none() {
                     continue;
                 }
                 edits.insert(path.clone(), versions.clone());
-                if versions[0].fingerprint == self.base(peer, path)
-                    && tree.entries.get(path).is_none_or(super::is_copyable)
-                {
-                    changed.insert(path.clone());
-                }
             }
         }
         index

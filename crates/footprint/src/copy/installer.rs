@@ -27,7 +27,7 @@ const STAGING: &str = ".hotspare~";
 /// Beyond this number of files, flushing their whole file system is quicker.
 const FSYNCS_MAX: usize = 64;
 
-/// Release 0.6.0 stores the steps of the change itself in this format, and they are finished in the same way.
+/// A stored journal may also hold the steps of the change itself, which are finished in the same way.
 #[derive(Default, Serialize, Deserialize)]
 pub struct UndoLog {
     has_begun: bool,

@@ -20,10 +20,8 @@ pub struct Index {
     /// This is the primary.
     pub may_follow: bool,
     pub tree: Tree,
-    /// For each peer, the paths that have changed since the two last agreed. Release 0.6.0 knows only these.
-    pub changed: BTreeMap<String, Paths>,
-    /// By peer. It is `None` from release 0.6.0.
-    pub edits: Option<BTreeMap<String, Edits>>,
+    /// By peer.
+    pub edits: BTreeMap<String, Edits>,
     pub remounted: Paths,
     /// The paths at which the service runs with older files than these.
     pub set_aside: Paths,
@@ -86,7 +84,8 @@ impl Standby<'_> {
                 continue;
             }
 
-            let versions = self.versions(path, theirs, history);
+            let edits = theirs.edits.get(self.name).and_then(|it| it.get(path));
+            let versions = edits.map_or(&[][..], Vec::as_slice);
             let mut earlier = versions.iter().enumerate().rev().skip(1);
             let position = earlier.find(|(_, version)| version.fingerprint == fingerprint(here));
             let is_edit =
@@ -138,32 +137,6 @@ impl Standby<'_> {
         merge.changes = independent(copies);
         merge
     }
-
-    /// Returns the versions that `path` has had on the primary, if it was edited there.
-    fn versions(&self, path: &str, theirs: &Index, history: &History) -> Vec<Version> {
-        if let Some(all) = &theirs.edits {
-            let versions = all.get(self.name).and_then(|edits| edits.get(path));
-            return versions.cloned().unwrap_or_default();
-        }
-        // Release 0.6.0 does not say which version it has changed.
-        if !theirs
-            .changed
-            .get(self.name)
-            .is_some_and(|it| it.contains(path))
-        {
-            return Vec::new();
-        }
-        let mut fingerprints = vec![history.base(self.primary, path)];
-        if history.has_changed(self.primary, path) {
-            fingerprints[0] = fingerprint(theirs.tree.entries.get(path));
-        }
-        fingerprints.push(fingerprint(theirs.tree.entries.get(path)));
-        let version = |fingerprint| Version {
-            fingerprint,
-            change: 0,
-        };
-        fingerprints.into_iter().map(version).collect()
-    }
 }
 
 /// Groups the paths of each root that have a change in common.
@@ -181,17 +154,4 @@ fn independent(copies: BTreeMap<&String, (&String, BTreeSet<u64>)>) -> Vec<Paths
     }
     groups.sort();
     groups.into_iter().map(|(_, paths)| paths).collect()
-}
-
-/// On the primary, keeps the edits of a standby with release 0.6.0 from following once that is the primary.
-pub fn note_old_standby(me: &str, peer: &str, own: &Tree, theirs: &Index, history: &mut History) {
-    if theirs.edits.is_some() {
-        return;
-    }
-    for path in theirs.changed.get(me).into_iter().flatten() {
-        let here = own.entries.get(path);
-        if here != theirs.tree.entries.get(path) {
-            history.separate(peer, path, fingerprint(here));
-        }
-    }
 }

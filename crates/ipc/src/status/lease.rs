@@ -17,9 +17,9 @@ pub struct NodeStatus {
     /// The nodes that this node can fence.
     #[serde(default)]
     pub fences: Vec<FenceStatus>,
-    /// The version of this node and of each node that it hears from; `None` for releases up to 0.3.0.
+    /// The version of this node and of each node that it hears from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub versions: BTreeMap<String, Option<String>>,
+    pub versions: BTreeMap<String, String>,
     /// The problems of the voters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voter_problems: BTreeMap<String, Vec<Reason>>,
@@ -51,9 +51,9 @@ pub struct FenceTest {
 pub struct GroupStatus {
     pub name: String,
     pub role: Role,
-    /// Like `summary`, but with the phrases that older releases match on.
+    /// The same as `summary`.
     pub state: String,
-    /// What the node is doing and what is wrong, for people. Empty from older releases.
+    /// What the node is doing and what is wrong, for people.
     #[serde(default)]
     pub summary: String,
     /// Set during a handover: the units that the primary is waiting for, if known.
@@ -126,11 +126,11 @@ pub struct CandidateSummary {
     pub name: String,
     pub ready: bool,
     pub holder: bool,
-    /// The node's problems; `None` if it is unreachable or runs an older release.
+    /// The node's problems; `None` if it is unreachable.
     #[serde(default)]
     pub reasons: Option<Vec<Reason>>,
     pub silent_ms: Option<u64>,
-    /// `None` if the node is unreachable or runs an older release.
+    /// `None` if the node is unreachable.
     pub evidence: Option<Evidence<String>>,
     /// Whether the primary role is up on another node; `None` without its report.
     pub serving: Option<bool>,

@@ -29,7 +29,7 @@ pub struct LinkStatus {
     pub heard_ms: Option<u64>,
     /// The digest of the peer's configuration, or that of this node if their settings are the same.
     pub config: Option<String>,
-    /// `None` for the heartbeat disk, and from an earlier release.
+    /// `None` for the heartbeat disk.
     pub quality: Option<LinkQuality>,
 }
 

@@ -27,9 +27,9 @@ pub struct ClusterStatus {
     /// The nodes whose key a second machine is using.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub duplicates: Vec<DuplicateNode>,
-    /// The version of this node and of each node that it hears from; `None` for releases up to 0.3.0.
+    /// The version of this node and of each node that it hears from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub versions: BTreeMap<String, Option<String>>,
+    pub versions: BTreeMap<String, String>,
     /// The problems of the voters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voter_problems: BTreeMap<String, Vec<Reason>>,
@@ -37,7 +37,7 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_disks: Vec<ClusterStatus>,
     /// The cluster in the header of a quorum disk, if its voter refuses it because that header differs from the
-    /// configuration. Releases up to 0.4.0 do not report it.
+    /// configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recorded_cluster: Option<String>,
     /// During a shutdown, the groups that still need this vote.
@@ -177,7 +177,7 @@ pub struct ReportedCandidate {
     /// The voters that the candidate reaches.
     pub voters: Vec<String>,
     pub state: String,
-    /// `None` from older releases, like `evidence`.
+    /// `None` until the candidate's full report arrives, like `evidence`.
     pub reasons: Option<Vec<Reason>>,
     pub evidence: Option<Evidence<String>>,
     pub failed: Option<UnitFailure>,

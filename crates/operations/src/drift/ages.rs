@@ -5,7 +5,7 @@ use hotspare_protocol::footprint::FootprintAction;
 use hotspare_remote::Node;
 use std::collections::BTreeMap;
 
-/// For each node, when its files were modified. A release before 0.7.0 does not say.
+/// For each node, when its files were modified.
 pub struct Ages(BTreeMap<String, BTreeMap<String, i64>>);
 
 impl Ages {

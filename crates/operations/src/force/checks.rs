@@ -274,7 +274,11 @@ pub fn check_promotion(
         );
     }
 
-    let is_unusable = |reason: &Reason| crate::legacy::cause(reason, name) == Cause::Replica;
+    // A stopped replica unit has the cause of any other missing prerequisite, so only the text tells them apart.
+    let is_unusable = |reason: &Reason| match reason.cause {
+        Cause::NotStandby => reason.text.starts_with(&format!("{name} is not running")),
+        cause => cause == Cause::Replica,
+    };
     for node in group
         .candidates
         .iter()

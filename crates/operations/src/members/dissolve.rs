@@ -92,10 +92,7 @@ fn stop_roles(roles: &[(&str, &String)]) -> Result {
                     .into(),
                 );
             }
-            let failure = Failure::from(failure).prefix(format!("cannot stop {group}"));
-            return Err(failure.help(format!(
-                "If {name} runs an earlier release, upgrade it first."
-            )));
+            return Err(Failure::from(failure).prefix(format!("cannot stop {group}")));
         }
     }
     Ok(())

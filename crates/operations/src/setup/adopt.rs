@@ -106,11 +106,6 @@ impl Adoption {
                 .node(name)
                 .json(&NodeRequest::Predecessor)
                 .map_err(|it| hotspare_cluster::preflight_error(&[it.to_string()]))?;
-            ensure!(
-                old.keepalived.is_none(),
-                No,
-                "{name} has an older release; upgrade it"
-            );
             found.insert(name.clone(), old);
         }
         let mut adoption = Adoption {

@@ -14,7 +14,7 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
     let mut existing = None;
     let mut taken = Vec::new();
     for (name, facts) in all.iter() {
-        for text in facts.clusters.iter().flatten() {
+        for text in &facts.clusters {
             let Ok(config) = parse(text) else { continue };
             let mut candidates = config
                 .nodes

@@ -21,7 +21,7 @@ pub struct Preparation {
 }
 
 /// Replaces the value of `--copy-from` with the name of its node.
-pub fn resolve_source(options: &mut SetupOptions, all: &FactsByNode) -> Result {
+pub fn resolve_source(options: &mut SetupOptions) -> Result {
     let args = &mut options.args;
     let Some(source) = &mut args.copy_from else {
         return Ok(());
@@ -34,9 +34,6 @@ pub fn resolve_source(options: &mut SetupOptions, all: &FactsByNode) -> Result {
         refuse!("--copy-from names {source}, which is not in the list of nodes");
     };
     source.clone_from(name);
-    if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("sync-path")) {
-        refuse!("{node} has a release without --copy-from; upgrade it");
-    }
     Ok(())
 }
 
@@ -90,7 +87,7 @@ pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Res
 }
 
 /// Plans the copy for the group in `draft`. A terminal offers it if any file differs.
-pub fn plan(options: &mut SetupOptions, all: &FactsByNode, draft: &str) -> Result {
+pub fn plan(options: &mut SetupOptions, draft: &str) -> Result {
     let config = parse(draft)?;
     let Some(group) = options
         .groups_in(&config)
@@ -103,11 +100,7 @@ pub fn plan(options: &mut SetupOptions, all: &FactsByNode, draft: &str) -> Resul
     let first = &group.candidates[0];
     let adds_paths = options.preparation.adds_paths;
     let prepare = |source| FileCopy::prepare(draft, &group, source, &group.candidates, adds_paths);
-    let may_offer = is_interactive()
-        && !args.yes
-        && !args.dry_run
-        && group.sync_paths.is_empty()
-        && all.values().all(|it| it.knows("sync-path"));
+    let may_offer = is_interactive() && !args.yes && !args.dry_run && group.sync_paths.is_empty();
 
     let mut copy = args.copy_from.as_deref().map(prepare).transpose()?;
     if copy.is_none()

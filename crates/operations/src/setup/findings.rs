@@ -40,10 +40,7 @@ impl<'a> Findings<'a> {
         findings.accepted.named_after_host = migration.and_then(|it| it.named_after_host.clone());
 
         let mut previews = BTreeMap::new();
-        for (node, _) in all
-            .iter()
-            .filter(|(_, facts)| !facts.standalone && facts.knows("footprint"))
-        {
+        for (node, _) in all.iter().filter(|(_, facts)| !facts.standalone) {
             let preview = Node::ssh(node)
                 .footprint::<Preview>(&group.name, FootprintAction::Preview, Some(draft))
                 .map_err(Failure::from);
@@ -54,18 +51,8 @@ impl<'a> Findings<'a> {
             );
         }
 
-        let mut data: BTreeMap<String, String> =
+        let data: BTreeMap<String, String> =
             previews.values().flat_map(|it| it.data.clone()).collect();
-        let older: Vec<&String> = group
-            .candidates
-            .iter()
-            .filter(|it| !previews.contains_key(it.as_str()))
-            .collect();
-        data.extend(
-            older
-                .iter()
-                .flat_map(|node| findings.open_data(&all[*node].written)),
-        );
         findings.add_data(
             &data,
             &previews
@@ -74,7 +61,11 @@ impl<'a> Findings<'a> {
                 .collect(),
         );
 
-        if older.is_empty() {
+        if group
+            .candidates
+            .iter()
+            .all(|it| previews.contains_key(it.as_str()))
+        {
             let mut roots = Roots::new();
             previews
                 .values()
@@ -156,26 +147,6 @@ impl<'a> Findings<'a> {
             .mounts()
             .map(|mount| PathBuf::from(&mount.mount_point))
             .collect()
-    }
-
-    /// Returns the data of a node with release 0.4.0, which knows only where each unit has `written` files open.
-    fn open_data(&self, written: &BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, String> {
-        let mounts = self.mounts();
-        let mut data = BTreeMap::new();
-        for (unit, paths) in written
-            .iter()
-            .filter(|(unit, _)| self.group.replica.iter().all(|it| it.unit != **unit))
-        {
-            let local = paths
-                .iter()
-                .map(Path::new)
-                .filter(|path| !mounts.iter().any(|it| path.starts_with(it)));
-            let directories = local.filter_map(|path| places::data_directory(path, &mounts));
-            data.extend(
-                directories.map(|directory| (directory.display().to_string(), unit.clone())),
-            );
-        }
-        data
     }
 
     /// Names the directories with `data`, and the empty `writable` ones. Later data in those is not accepted.
@@ -270,17 +241,11 @@ mod tests {
     }
 
     #[test]
-    fn only_existing_data_outside_the_volumes_is_accepted() {
+    fn only_existing_data_is_accepted() {
         with_findings(|mut findings| {
-            let replicated = findings.mounts()[0].join("base").display().to_string();
-            let written = [
-                "/var/lib/db/17/wal",
-                "/var/log/db",
-                "/home/anna/mail",
-                &replicated,
-            ]
-            .map(String::from);
-            let data = findings.open_data(&[("db.service".into(), written.into())].into());
+            let data = ["/var/lib/db", "/home/anna"]
+                .map(|path| (path.into(), "db.service".into()))
+                .into();
             findings.add_data(
                 &data,
                 &[("/var/lib/empty".into(), "db.service".into())].into(),

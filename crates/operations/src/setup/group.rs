@@ -107,7 +107,7 @@ pub fn add(
     let is_unchanged = draft == *base;
     if !is_unchanged {
         options.preparation.adds_paths = true;
-        super::copy::plan(options, all, &draft)?;
+        super::copy::plan(options, &draft)?;
     }
     let preparation = &options.preparation;
     let text = preparation.with_paths(text)?;

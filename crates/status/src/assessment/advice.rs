@@ -1,8 +1,8 @@
 //! The actions that several findings share. Commands are in backticks and can be run as printed.
 
 use crate::explanation::Explanation;
+use crate::failure;
 use crate::group::{CandidateState, GroupState};
-use crate::legacy;
 use crate::select;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Subcause};
@@ -75,7 +75,7 @@ pub fn find_candidates(state: &GroupState, names: &[String]) -> String {
 
 /// Returns the command that shows why `what` has failed.
 pub fn log_command(what: &str) -> String {
-    legacy::failed_unit(what).map_or("hotspare events".into(), |unit| {
+    failure::failed_unit(what).map_or("hotspare events".into(), |unit| {
         format!("journalctl -u {}", hotspare_daemon::shell_quote(unit))
     })
 }

@@ -1,8 +1,8 @@
 //! Explains why a group has no primary, and how to recover both with and without the missing machines.
 
 use super::{advice, are};
+use crate::failure;
 use crate::group::{CandidateState, GroupState, QuorumLoss, is_unheard_holder};
-use crate::legacy;
 use crate::select;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Diagnosis, DiagnosisKind};
@@ -337,7 +337,7 @@ pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> O
     let reasons = failed.iter().map(|(node, failure)| {
         format!(
             "{} failed on {node} ({})",
-            legacy::failed_subject(&failure.what),
+            failure::failed_subject(&failure.what),
             snapshot.clock_time(failure.ms)
         )
     });

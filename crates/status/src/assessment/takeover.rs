@@ -274,7 +274,7 @@ fn vote_problem(
             )
         }
         VoteEvidence::Stalled => (format!("the disk of {voter} does not respond"), check_disk),
-        VoteEvidence::Untested | VoteEvidence::OlderRelease => (
+        VoteEvidence::Untested | VoteEvidence::Assumed => (
             format!("{voter} has not confirmed a synced write"),
             check_disk,
         ),
@@ -282,17 +282,18 @@ fn vote_problem(
     (reason.into(), action)
 }
 
-/// Warns of votes that are unusable although the next failover does not need them, or that are unverified.
+/// Warns of votes that are unusable although the next failover does not need them.
 fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Diagnosis> {
     let pairs = state
         .with(CandidateCondition::Ready)
         .flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
     let warnings = pairs.filter_map(|(standby, voter)| match standby.evidence().vote(voter) {
-        VoteEvidence::OlderRelease => Some(
-            "a node runs an older release, so disks, fence devices and paths to the voters are not all verified".into(),
-        ),
         vote if vote.counts(write_limit(state.group.outage_budget, writers)) => None,
-        _ => Some(vote_problem(config, state, standby, voter, writers).0.to_string()),
+        _ => Some(
+            vote_problem(config, state, standby, voter, writers)
+                .0
+                .to_string(),
+        ),
     });
     crate::verdict::unique(warnings)
         .into_iter()

@@ -251,15 +251,6 @@ const CASES: &[Case] = &[
     (
         DiagnosisKind::StandbyUnhealthy,
         1,
-        "reason: beta: full",
-        |s| {
-            report(s, 1).reasons = None;
-            report(s, 1).state = "stands by; not well: full".into();
-        },
-    ),
-    (
-        DiagnosisKind::StandbyUnhealthy,
-        1,
         "systemctl list-jobs",
         |s| reason(s, 1, Cause::StartBlocked, "no response"),
     ),
@@ -449,10 +440,6 @@ const CASES: &[Case] = &[
     ),
     (DiagnosisKind::Warning, 0, "a firewall may be", |s| {
         observe(s, "alpha", [Some(true), None])
-    }),
-    (DiagnosisKind::Warning, 0, "older release", |s| {
-        report(s, 1).evidence = None;
-        group(s).reports.remove(0);
     }),
 ];
 

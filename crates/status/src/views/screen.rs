@@ -2,8 +2,8 @@
 
 use super::brief;
 use super::json::votes;
+use crate::failure::failed_subject;
 use crate::group::{CandidateState, GroupState};
-use crate::legacy::failed_subject;
 use crate::snapshot::{LinkSummary, Snapshot};
 use crate::verdict::{Assessment, DiagnosisKind, Protection, Verdict};
 use hotspare_config::Config;

@@ -86,11 +86,7 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         Role::Standby | Role::Lock | Role::Holder => group.role.as_str().into(),
         other => paint.warn(other.as_str()),
     };
-    let summary = if group.summary.is_empty() {
-        &group.state
-    } else {
-        &group.summary
-    };
+    let summary = &group.summary;
     let _ = writeln!(text, "{}  {role}: {summary}", paint.bold(&group.name));
 
     let holder = group.holder.as_deref().unwrap_or("none");

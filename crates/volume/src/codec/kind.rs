@@ -2,8 +2,6 @@
 
 // To a replica.
 pub const HELLO: u8 = 1;
-pub const WRITE: u8 = 2;
-pub const COPY: u8 = 3;
 pub const FLUSH: u8 = 4;
 pub const JOIN: u8 = 5;
 pub const DURABLE: u8 = 6;
@@ -13,9 +11,8 @@ pub const HELLO_WITH_HISTORY: u8 = 9;
 pub const JOIN_WITH_HISTORY: u8 = 10;
 pub const DURABLE_WITH_HISTORY: u8 = 11;
 pub const HELLO_WITH_SECTORS: u8 = 12;
-/// The kinds of a write and of a resync's copy without checksums.
-pub const PLAIN_WRITE: u8 = 14;
-pub const PLAIN_COPY: u8 = 15;
+pub const WRITE: u8 = 14;
+pub const COPY: u8 = 15;
 
 // To the primary.
 pub const WELCOME: u8 = 16;

@@ -123,8 +123,6 @@ struct Harness {
     copies: BTreeMap<NodeId, Volume>,
     session: u64,
     connected: bool,
-    /// Both daemons support history.
-    counts: bool,
     /// Nodes whose disk tasks are stalled until [`Harness::release`]. Metadata is not affected.
     stalled: BTreeSet<NodeId>,
     /// A node whose metadata writes are stalled, with their IDs.
@@ -157,7 +155,6 @@ impl Harness {
             copies: BTreeMap::from([(A, a), (B, b)]),
             session: 0,
             connected: false,
-            counts: true,
             stalled: BTreeSet::new(),
             metadata: None,
             stalled_tasks: VecDeque::new(),
@@ -315,22 +312,8 @@ impl Harness {
         self.session += 1;
         self.connected = true;
         let session = self.session;
-        self.feed(
-            A,
-            Input::Connected {
-                peer: B,
-                session,
-                counts: self.counts,
-            },
-        ); // Notify both before delivering messages.
-        self.input(
-            B,
-            Input::Connected {
-                peer: A,
-                session,
-                counts: self.counts,
-            },
-        );
+        self.feed(A, Input::Connected { peer: B, session }); // Notify both before delivering messages.
+        self.input(B, Input::Connected { peer: A, session });
     }
 
     fn disconnect(&mut self) {

@@ -1,7 +1,7 @@
 //! Replicas that were restored from a snapshot or an image.
 
 use super::*;
-use crate::history::{Incarnations, ReplicaProgress};
+use crate::history::ReplicaProgress;
 
 fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::from_nodes(nodes.iter().copied()).unwrap()
@@ -235,54 +235,19 @@ fn a_checkpoint_waits_for_every_replica() {
     assert!(harness.noted > first && harness.copies[&A].is_checkpoint_complete());
 }
 
-/// A peer of the first release neither receives nor sends history.
+/// Stored metadata may have no history, which must not look like a rollback.
 #[test]
-fn a_peer_without_history_support_still_replicates() {
+fn replicas_without_a_stored_history_replicate() {
     let mut harness = Harness::both();
     work(&mut harness);
     harness.disconnect();
-    harness.counts = false;
     let mut image = harness.image(B);
     image.1.history = History::default();
     harness.restart(B, image);
-    harness.sent.clear();
+    harness.copies.get_mut(&A).unwrap().superblock.history.known = Default::default();
     harness.connect();
     assert!(harness.copies[&A].is_joined(B));
-    work(&mut harness);
-    for message in &harness.sent {
-        match message {
-            ToReplica::Hello { known, starts, .. } => {
-                assert_eq!(
-                    (*known, *starts),
-                    (HistoryMark::default(), Incarnations::default())
-                )
-            }
-            ToReplica::Join { durable, .. } | ToReplica::Durable(durable) => {
-                assert!(
-                    durable
-                        .nodes
-                        .iter()
-                        .all(|(.., mark)| *mark == HistoryMark::default())
-                        && durable.noted == Checkpoint::default()
-                );
-            }
-            _ => {}
-        }
-    }
-    let noted = harness.noted;
-    harness.run(70_000);
-    assert_eq!(harness.noted, noted, "the peer cannot confirm checkpoints");
-    // After its upgrade, the old marks must not cause a false rollback.
-    harness.disconnect();
-    harness.counts = true;
-    let mut image = harness.image(B);
-    image.1.history = History::default();
-    harness.restart(B, image);
-    harness.connect();
-    assert!(
-        harness.copies[&A].is_joined(B)
-            && !harness.happened(|event| matches!(event, Event::RolledBack { .. }))
-    );
+    assert!(!harness.happened(|event| matches!(event, Event::RolledBack { .. })));
     assert_ne!(
         ReplicaProgress::default(),
         harness.copies[&B].replica_progress()

@@ -216,16 +216,6 @@ fn an_interrupted_resync_is_repeated_in_full() {
 }
 
 #[test]
-fn a_peer_of_the_first_release_is_compared_in_full() {
-    let mut harness = busy();
-    harness.disconnect();
-    harness.counts = false;
-    resync(&mut harness, 1);
-    crash(&mut harness, B);
-    assert_eq!(resync(&mut harness, 1), ALL);
-}
-
-#[test]
 fn more_writes_than_the_record_holds_cause_a_full_comparison() {
     let mut harness = busy();
     stall_write(&mut harness, B);

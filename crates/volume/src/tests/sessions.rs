@@ -25,9 +25,8 @@ fn answer(b: Volume, message: ToReplica) -> Vec<ToPrimary> {
         Input::Connected {
             peer: A,
             session: 9,
-            counts: false,
         },
-    ); // History is tested separately.
+    );
     let mut reported = Vec::new();
     let mut inputs = VecDeque::from([Input::FromPrimary {
         peer: A,
@@ -250,7 +249,6 @@ fn unknown_nodes_and_old_sessions_are_ignored() {
         Input::Connected {
             peer: NodeId(99),
             session: 50,
-            counts: true,
         },
     );
     assert_eq!(

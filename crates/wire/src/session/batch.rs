@@ -1,7 +1,7 @@
-//! Sends frames in the best encoding that their recipient can read.
+//! Sends frames in as few datagrams as possible.
 
 use super::{Endpoint, SESSION_LIFETIME};
-use crate::{Frame, bulk, legacy};
+use crate::{Frame, bulk};
 use hotspare_core::NodeId;
 use std::time::Duration;
 
@@ -17,25 +17,17 @@ pub struct Batch<'a> {
 }
 
 impl Endpoint {
-    /// Encodes and encrypts `batch`. The session decides on the encoding, because a peer can be downgraded.
+    /// Encodes and encrypts `batch`.
     pub fn send_batch(&mut self, now: Duration, to: NodeId, batch: Batch) -> Vec<Vec<u8>> {
-        if batch.messages.is_empty() && batch.reports.is_empty() {
-            return Vec::new();
-        }
-
-        let peer = self
+        let has_session = self
             .peers
             .get(&to)
             .and_then(|peer| self.sessions.get(&peer.current?))
-            .filter(|(_, session)| now < session.created + SESSION_LIFETIME)
-            .map(|(_, session)| session.introduction)
-            .unwrap_or_default();
+            .is_some_and(|(_, session)| now < session.created + SESSION_LIFETIME);
 
-        let reports = batch.reports.iter().copied().map(std::slice::from_ref);
-        let (two_way, one_way) = if !peer.reads_bulk {
-            let messages = legacy::pack(batch.head, batch.messages, peer.release);
-            (messages, reports.map(legacy::encode).collect())
-        } else if batch.messages.is_empty() {
+        let reports = if has_session { batch.reports } else { &[] };
+        let reports = reports.iter().copied().map(std::slice::from_ref);
+        let (two_way, one_way) = if batch.messages.is_empty() {
             (Vec::new(), bulk::pack(&[], reports))
         } else {
             let messages = batch.messages.chunk_by(Frame::qualifies);

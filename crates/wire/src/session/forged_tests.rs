@@ -168,34 +168,53 @@ fn a_delayed_packet_does_not_revive_its_session() {
     );
 }
 
+/// Returns introductions without an index, without a version, and of a version that is too old.
+fn outdated_introductions() -> [Vec<u8>; 3] {
+    let with_version = [&[0; 20][..], &[0, 0, 0, 6, 0, 9], &[1]].concat();
+    [Vec::new(), vec![0; 4], with_version]
+}
+
 #[test]
-fn handshakes_of_the_first_release_are_accepted() {
-    let (a, mut b) = pair();
-    let prologue = a.prologue();
-    let mut state = a
-        .builder(&prologue)
-        .remote_public_key(&b.public)
-        .unwrap()
-        .build_initiator()
-        .unwrap();
-    let mut noise = [0; 256];
-    let length = state.write_message(&[], &mut noise).unwrap();
-    let head = [
-        &[1, 1],
-        a.cluster.tag.as_slice(),
-        &[Service::Lease as u8],
-        &7_u32.to_be_bytes(),
-    ]
-    .concat();
-    let mut first = [&head, &noise[..length]].concat();
-    first.extend(initiation_mac(&b.public, &first));
-    let (_, answer) = b.receive(ms(0), &first).send.remove(0);
-    assert_eq!(answer[2..6], 7_u32.to_be_bytes());
-    state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // That release ignores the payload.
-    let remote = u32::from_be_bytes(answer[6..10].try_into().unwrap());
-    let mut session = new_session(state, remote, ms(0), true, Introduction::default()).unwrap();
-    assert_eq!(
-        b.receive(ms(1), &encrypt(&mut session, b"hello")).message,
-        Some((A, b"hello".to_vec()))
-    );
+fn an_initiation_of_an_outdated_peer_is_refused() {
+    for introduction in outdated_introductions() {
+        let (a, mut b) = pair();
+        let prologue = a.prologue();
+        let builder = a.builder(&prologue).remote_public_key(&b.public).unwrap();
+        let mut state = builder.build_initiator().unwrap();
+        let mut noise = [0; 256];
+        let payload = [&[0; 8], introduction.as_slice()].concat();
+        let length = state.write_message(&payload, &mut noise).unwrap();
+        let head = [
+            &[1, 1],
+            a.cluster.tag.as_slice(),
+            &[Service::Lease as u8],
+            &[0; 4],
+        ]
+        .concat();
+        let mut first = [&head, &noise[..length]].concat();
+        first.extend(initiation_mac(&b.public, &first));
+        assert_eq!(b.receive(ms(0), &first), ReceiveResult::outdated(A));
+        assert_eq!(b.sessions(), 0);
+    }
+}
+
+#[test]
+fn a_response_of_an_outdated_peer_is_refused_until_it_is_upgraded() {
+    for introduction in outdated_introductions() {
+        let (mut a, mut b) = pair();
+        let first = a.send(ms(0), B, b"request".to_vec()).remove(0);
+        let prologue = b.prologue();
+        let mut state = b.builder(&prologue).build_responder().unwrap();
+        let mut noise = [0; 256];
+        state
+            .read_message(&first[15..first.len() - 16], &mut noise)
+            .unwrap();
+        let length = state.write_message(&introduction, &mut noise).unwrap();
+        let answer = [&[1, 2], &first[11..15], &[0; 4], &noise[..length]].concat();
+        assert_eq!(a.receive(ms(0), &answer), ReceiveResult::outdated(B));
+        assert_eq!((a.sessions(), a.last_seen(B)), (0, None));
+
+        let delivered = exchange(ms(1), &mut a, &mut b, B, b"again", &mut Vec::new());
+        assert_eq!(delivered, [&b"request"[..], b"again"]);
+    }
 }

@@ -2,9 +2,8 @@
 //!
 //! Anyone can replay a recorded initiation, but only its author can use the resulting session. So every initiation gets
 //! a session, and the first data packet shows which one is real. To stop replays from evicting the real one before
-//! then, initiations carry an encrypted timestamp and the latest is always kept. A node whose clock was set back, or
-//! one of release 0.1.0 that sends no timestamp, still connects: its session is only evicted after [`INBOUND_MAX`] - 1
-//! others.
+//! then, initiations carry an encrypted timestamp and the latest is always kept. A node whose clock was set back
+//! still connects: its session is only evicted after [`INBOUND_MAX`] - 1 others.
 
 use std::collections::VecDeque;
 

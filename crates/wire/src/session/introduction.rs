@@ -11,28 +11,27 @@ use std::time::Duration;
 const STEPS_PER_LEASE: u32 = 12;
 /// How long a peer's version is reported after its latest packet. It may have been upgraded since.
 const RELEASE_LIFETIME: Duration = Duration::from_secs(30);
-/// The feature bit for [`crate::bulk`].
-const READS_BULK: u8 = 1;
-/// The feature bit for [`crate::FrameBody::Leave`].
-const READS_LEAVE: u8 = 2;
+/// Announces that this endpoint decodes [`crate::bulk`] and [`crate::FrameBody::Leave`], as every peer must.
+const FEATURES: u8 = 0b11;
 
-/// The part of a handshake payload that follows the session index. Releases up to 0.3.0 omit it.
-#[derive(Clone, Copy, Default)]
+/// A handshake payload after the timestamp.
+#[derive(Clone, Copy)]
 pub(super) struct Introduction {
-    boot: Option<Boot>,
-    pub release: Option<Release>,
-    pub reads_bulk: bool,
-    reads_leave: bool,
+    /// The sender's session index.
+    pub index: u32,
+    boot: Boot,
+    release: Release,
 }
 
 impl Introduction {
-    pub fn parse(now: Duration, bytes: &[u8]) -> Introduction {
-        Introduction {
-            boot: parse_boot(now, bytes),
-            release: bytes.get(16..).and_then(Release::parse),
-            reads_bulk: bytes.get(22).is_some_and(|bits| bits & READS_BULK != 0),
-            reads_leave: bytes.get(22).is_some_and(|bits| bits & READS_LEAVE != 0),
-        }
+    /// Returns `None` if the sender is older than [`Release::OLDEST`].
+    pub fn parse(now: Duration, bytes: &[u8]) -> Option<Introduction> {
+        let (index, rest) = bytes.split_first_chunk()?;
+        Some(Introduction {
+            index: u32::from_be_bytes(*index),
+            boot: parse_boot(now, rest)?,
+            release: Release::parse(rest.get(16..)?).filter(|it| *it >= Release::OLDEST)?,
+        })
     }
 }
 
@@ -60,9 +59,7 @@ impl Peer {
         (self.standing != Standing::Refused).then(|| {
             self.last_seen = Some(now);
             self.unanswered_since = None;
-            self.release = sender.release;
-            self.reads_leave = sender.reads_leave;
-            self.boot = sender.boot.map(|boot| boot.id);
+            self.introduction = Some(sender);
         })
     }
 }
@@ -70,45 +67,28 @@ impl Peer {
 impl Endpoint {
     /// Sets the boot that this endpoint names in its handshakes.
     pub fn set_boot(&mut self, boot: Boot) {
-        self.boot = Some(boot);
+        self.boot = boot;
     }
 
     /// Encodes the session index and the [`Introduction`] for a handshake payload.
     pub(super) fn introduce(&self, now: Duration, index: u32) -> Vec<u8> {
-        let boot = self
-            .boot
-            .iter()
-            .flat_map(|boot| [boot.id, nanos(now.saturating_sub(boot.started))]);
-        let release = self.boot.iter().flat_map(|_| Release::CURRENT.to_bytes());
+        let boot = [self.boot.id, nanos(now.saturating_sub(self.boot.started))];
         index
             .to_be_bytes()
             .into_iter()
-            .chain(boot.flat_map(u64::to_be_bytes))
-            .chain(release)
-            .chain(self.boot.map(|_| READS_BULK | READS_LEAVE))
+            .chain(boot.into_iter().flat_map(u64::to_be_bytes))
+            .chain(Release::CURRENT.to_bytes())
+            .chain([FEATURES])
             .collect()
     }
 
-    /// Returns the version of each peer that has sent a packet recently. It is `None` for releases up to 0.3.0.
-    pub fn releases(&self, now: Duration) -> impl Iterator<Item = (NodeId, Option<Release>)> {
+    /// Returns the version of each peer that has sent a packet recently.
+    pub fn releases(&self, now: Duration) -> impl Iterator<Item = (NodeId, Release)> {
         let recent = self
             .peers
             .iter()
             .filter(move |(_, it)| it.last_seen.is_some_and(|at| now < at + RELEASE_LIFETIME));
-        recent.map(|(node, peer)| (*node, peer.release))
-    }
-
-    /// Returns whether `node` can decode a request to shut down. Releases up to 0.6.0 cannot.
-    #[must_use]
-    pub fn reads_leave(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.reads_leave)
-    }
-
-    /// Returns whether `node` obeys the mark of a pin (P14).
-    #[must_use]
-    pub fn reads_pin_marks(&self, node: NodeId) -> bool {
-        let release = self.peers.get(&node).and_then(|peer| peer.release);
-        release.is_some_and(|release| release >= Release([0, 6, 0]))
+        recent.filter_map(|(node, peer)| Some((*node, peer.introduction?.release)))
     }
 
     /// Returns the standing of the machine that sent the latest packet of `node`.
@@ -119,10 +99,10 @@ impl Endpoint {
             .map_or(Standing::Refused, |peer| peer.standing)
     }
 
-    /// Returns the ID of the boot that sent the latest admitted packet of `node`. Releases up to 0.3.0 name none.
+    /// Returns the ID of the boot that sent the latest admitted packet of `node`.
     #[must_use]
     pub fn boot_of(&self, node: NodeId) -> Option<u64> {
-        self.peers.get(&node)?.boot
+        Some(self.peers.get(&node)?.introduction?.boot.id)
     }
 
     /// Returns the nodes whose key a second machine is using.
@@ -139,48 +119,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_side_learns_the_version_and_notices_an_upgrade() {
+    fn each_side_learns_the_version_and_the_boot() {
         let releases = |endpoint: &Endpoint, now| endpoint.releases(ms(now)).collect::<Vec<_>>();
-        let (mut current, mut older) = pair();
-        current.set_boot(Boot {
+        let (mut a, mut b) = pair();
+        a.set_boot(Boot {
             id: 1,
             started: ms(0),
         });
-        assert_eq!(releases(&current, 0), []);
-        exchange(
-            ms(1000),
-            &mut current,
-            &mut older,
-            B,
-            b"request",
-            &mut Vec::new(),
-        );
-        assert_eq!(releases(&current, 1000), [(B, None)]);
-        assert_eq!(releases(&older, 1000), [(A, Some(Release::CURRENT))]);
-        assert_eq!((current.boot_of(B), older.boot_of(A)), (None, Some(1)));
+        assert_eq!(releases(&a, 0), []);
+        exchange(ms(1000), &mut a, &mut b, B, b"request", &mut Vec::new());
+        assert_eq!(releases(&a, 1000), [(B, Release::CURRENT)]);
+        assert_eq!(releases(&b, 1000), [(A, Release::CURRENT)]);
+        assert_eq!(b.boot_of(A), Some(1));
+        assert_eq!(releases(&a, 31_000), []);
+    }
 
-        let (_, mut upgraded) = pair();
-        upgraded.set_boot(Boot {
-            id: 2,
-            started: ms(0),
-        });
-        exchange(
-            ms(2000),
-            &mut upgraded,
-            &mut current,
-            A,
-            b"request",
-            &mut Vec::new(),
+    #[test]
+    fn the_payload_is_fixed() {
+        let payload = pair().0.introduce(ms(0), 7);
+        let version = Vec::from_iter(Release::CURRENT.to_bytes());
+        assert_eq!(
+            payload,
+            [&[0, 0, 0, 7][..], &[0; 16], &version, &[3]].concat()
         );
-        assert_eq!(releases(&current, 2000), [(B, Some(Release::CURRENT))]);
-        assert_eq!(releases(&upgraded, 2000), [(A, Some(Release::CURRENT))]);
-        assert_eq!(current.boot_of(B), Some(2));
-        assert_eq!(releases(&current, 32_000), []);
     }
 
     #[test]
     fn a_copy_does_not_take_over_the_session() {
-        let (mut original, mut peer) = pair(); // The peer names no boot, like an older release.
+        let (mut original, mut peer) = pair();
         let (mut copy, _) = pair();
         original.set_boot(Boot {
             id: 1,

@@ -225,7 +225,7 @@ impl World {
             .or_default();
         let standing = machines.admit(
             Duration::from_nanos(self.now),
-            Some(packet.boot),
+            packet.boot,
             source,
             Duration::from_nanos(LEASE),
         );

@@ -275,7 +275,7 @@ impl World {
         }
         self.machines[1 - primary].resync();
         self.roll_out(|config| {
-            // Releases up to 0.4.0 also write a quorum override.
+            // A stored configuration may record this as a quorum override as well.
             if config.forced.count > 0 {
                 config.forced =
                     QuorumOverride::next(Some(&config.forced), &[], "the disk was destroyed");

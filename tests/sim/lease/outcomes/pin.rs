@@ -77,9 +77,6 @@ impl World {
 
     pub fn announce_shutdown(&mut self, primary: usize) {
         for voter in self.other_nodes(primary).map(id) {
-            if let Some(client) = &mut self.machines[primary].live.client {
-                client.lease.note_mark_reader(voter, true);
-            }
             let leave = Leave::Now;
             self.input(primary, Input::VoterLeaving { voter, leave });
         }

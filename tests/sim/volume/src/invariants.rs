@@ -11,7 +11,7 @@
 //! | `asynchronous_is_a_past` | An asynchronous replica that is marked consistent is crash-consistent. | docs/internals/protocol.md |
 //! | `joined_are_equal` | Connected in-sync replicas are identical except for in-flight writes. | R5, R8 |
 //! | `nothing_goes_back` | A restored replica serves only when it has all flushed writes. | R3 |
-//! | `refusal_has_cause` | A replica is refused as restored only if it was, or the first release erased its checkpoint. | R12 |
+//! | `refusal_has_cause` | A replica is refused as restored only if it was. | R12 |
 //! | `samples_are_true` | A disk matches the samples in its metadata unless one of them was restored. | R11 |
 //! | `no_false_alarm` | No replica saves its version unless a disk was restored. | R14 |
 //! | `nothing_shrinks` | The visible size never decreases. | docs/volumes.md |
@@ -454,16 +454,6 @@ pub fn nothing_shrinks(world: &mut World, primary_node: usize) {
 
 /// `heals`.
 pub fn heals(world: &World) {
-    let in_sync = || {
-        world
-            .record
-            .set
-            .iter()
-            .map(|node| &world.nodes[index(node)])
-    };
-    if in_sync().all(|node| node.restored) && in_sync().any(|node| node.erased) {
-        return; // The first release erased the last usable checkpoint (R12), which needs `hotspare force --volume`.
-    }
     let serving = |node: &crate::node::Node| {
         node.volume
             .as_ref()

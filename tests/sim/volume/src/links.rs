@@ -93,13 +93,11 @@ impl World {
         self.last_arrival.remove(&(one, other));
         self.last_arrival.remove(&(other, one));
         let session = self.session;
-        let counts = !self.nodes[one].old && !self.nodes[other].old;
         self.handle(
             one,
             Input::Connected {
                 peer: id(other),
                 session,
-                counts,
             },
         );
         self.handle(
@@ -107,7 +105,6 @@ impl World {
             Input::Connected {
                 peer: id(one),
                 session,
-                counts,
             },
         );
     }

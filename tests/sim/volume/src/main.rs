@@ -29,33 +29,6 @@ struct Args {
     table: Option<String>,
 }
 
-/// Translates the former name of a seeded fault, which `--faults` still accepts.
-fn current_fault_name(name: String) -> String {
-    let current = match name.as_str() {
-        "AcksAfterSeal" => "AcksAfterRevoke",
-        "CountsBeside" => "PageBeforeSuperblock",
-        "CountsFromNow" => "RollbackBySequenceOnly",
-        "CountsPagesOnly" => "SequenceIgnoresHotWrites",
-        "CountsTooEarly" => "InSyncTooEarly",
-        "CoversUnlanded" => "FlushCoversIncomplete",
-        "DurableIsNoMark" => "FuaIsNoBarrier",
-        "FlushIsNoMark" => "FlushIsNoBarrier",
-        "FlushPassesBy" => "FlushSkipsAsyncReplica",
-        "GrowsUnheard" => "GrowsUnconfirmed",
-        "KnownApart" => "ClearsBeforeHistoryMark",
-        "LastWishOnly" => "LastRequestOnly",
-        "MarksOutliveReturn" => "BitmapsSurviveRollback",
-        "NotesTooEarly" => "CheckpointTooEarly",
-        "OneWishIsEnough" => "OneRequestIsEnough",
-        "OwnWishIsForgotten" => "OwnRequestForgotten",
-        "ServesBeforeEqual" => "ServesBeforeResync",
-        "TargetStaysWhole" => "TargetStaysConsistent",
-        "ThirdsUnheard" => "ThirdReplicaIgnored",
-        _ => return name,
-    };
-    current.to_owned()
-}
-
 fn parse() -> Result<Args, String> {
     let mut all = Args {
         from: 1,
@@ -67,7 +40,6 @@ fn parse() -> Result<Args, String> {
         if arg == "--faults" {
             all.faults = Some(
                 args.next_if(|name| !name.starts_with("--"))
-                    .map(current_fault_name)
                     .unwrap_or_default(),
             );
             continue;

@@ -6,7 +6,7 @@ use crate::record::Client;
 use crate::socket::Socket;
 use crate::user::User;
 use crate::world::{GENERATION, MS, SimEvent, VOLUME, World, id, pair};
-use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
+use hotspare_core::{Epoch, NodeId, NodeSet};
 use hotspare_volume::bitmap::DirtyBitmaps;
 use hotspare_volume::history::History;
 use hotspare_volume::layout::{self, PEERS_MAX, Superblock};
@@ -53,15 +53,11 @@ pub struct Node {
     pub quiet: bool,
     /// When the engine was asked to stop.
     pub ends: Option<u64>,
-    /// The engine is from the release without replica history.
-    pub old: bool,
-    /// It has run or followed the first release since it last received a checkpoint.
-    pub erased: bool,
     /// Snapshots of the disk, with their times.
     pub past: VecDeque<(u64, Disk)>,
     /// The disk was restored and has not been resynced. The only guarantee is that it does not serve I/O.
     pub restored: bool,
-    /// The crash record, which a power failure erases and the first release ignores.
+    /// The crash record, which a power failure erases.
     pub(crate) crash_record: Vec<u64>,
 }
 
@@ -134,8 +130,6 @@ impl World {
             disk_hangs_until: 0,
             quiet: false,
             ends: None,
-            old: false,
-            erased: false,
             past: VecDeque::new(),
             restored: false,
             crash_record: vec![0; RECORD_WORDS],
@@ -146,16 +140,10 @@ impl World {
     pub(crate) fn power_on(&mut self, node: usize) {
         self.nodes[node].boot += 1;
         let boot = self.nodes[node].boot;
-        let old = self.profile.releases && self.rng.one_in(2);
-        self.nodes[node].old = old;
-        self.nodes[node].erased |= old;
         self.check_samples(node);
         let meta = &self.nodes[node].disk.meta;
-        let (sequence, mut content) =
+        let (sequence, content) =
             layout::read_superblocks(meta).expect("whole_metadata: a superblock is damaged");
-        if old {
-            content.history = History::default();
-        }
         let shape = self.shape;
         let read = |peer, page| {
             let at = usize::try_from(layout::page_at(&shape, peer, page)).expect("small");
@@ -168,8 +156,10 @@ impl World {
         };
         let bits =
             DirtyBitmaps::new(shape, content.peer_count(), read).with_hot_limits(HOT, node % 2);
-        let samples =
-            (self.profile.apart && !old).then(|| self.nodes[node].disk.samples(&shape, VOLUME));
+        let samples = self
+            .profile
+            .apart
+            .then(|| self.nodes[node].disk.samples(&shape, VOLUME));
         let bits = if let Some(samples) = samples {
             bits.with_samples(samples)
         } else {
@@ -201,12 +191,11 @@ impl World {
         };
         let now = Duration::from_nanos(self.now);
         let mut volume = Volume::new(config, now, (sequence, content), bits);
-        if !old {
-            volume.recover(&std::mem::replace(
-                &mut self.nodes[node].crash_record,
-                vec![0; RECORD_WORDS],
-            ));
-        }
+
+        volume.recover(&std::mem::replace(
+            &mut self.nodes[node].crash_record,
+            vec![0; RECORD_WORDS],
+        ));
         self.nodes[node].volume = Some(volume);
         self.log(|| {
             format!(
@@ -222,7 +211,7 @@ impl World {
         if let Some(client) = self.nodes[node].client {
             self.stats.resumed += 1;
             let alone = client.chosen() == NodeSet::only(id(node));
-            let noted = self.required_checkpoint(node, client.noted());
+            let noted = client.noted();
             self.handle(
                 node,
                 Input::Promote {
@@ -239,34 +228,23 @@ impl World {
         }
     }
 
-    /// Returns the checkpoint that a promotion checks, given that the voters have `noted`. The first release checks none.
-    pub(crate) fn required_checkpoint(&self, node: usize, noted: Checkpoint) -> Checkpoint {
-        if self.nodes[node].old {
-            Checkpoint::default()
-        } else {
-            noted
-        }
-    }
-
-    /// Checks `refusal_has_cause`. A replica whose checkpoint the first release has erased looks exactly like an image
-    /// from before an upgrade, so it counts as restored from now on.
-    pub(crate) fn on_rollback_refusal(&mut self, node: usize) {
-        let this = &mut self.nodes[node];
+    /// Checks `refusal_has_cause`.
+    pub(crate) fn on_rollback_refusal(&self, node: usize) {
+        let this = &self.nodes[node];
         let is_deposed = this
             .client
             .is_none_or(|client| client.epoch < self.record.epoch);
         assert!(
-            this.restored || this.erased || is_deposed,
+            this.restored || is_deposed,
             "refusal_has_cause: node {node} was never restored"
         );
-        this.restored |= this.erased;
     }
 
     /// Treats the disk as restored if it does not match the samples in its metadata.
     fn check_samples(&mut self, node: usize) {
         let (shape, this) = (self.shape, &mut self.nodes[node]);
         let samples = this.disk.samples(&shape, VOLUME);
-        if !self.profile.apart || this.old || !this.disk.contradicts(&samples) {
+        if !self.profile.apart || !this.disk.contradicts(&samples) {
             return;
         }
         assert!(
@@ -281,27 +259,6 @@ impl World {
         this.disk.write_meta(at, &bytes);
         self.stats.contradicted += 1;
         self.log(|| format!("node {node}: its data does not match its metadata"));
-    }
-
-    /// Returns what the previous release would write instead of `bytes`, if anything.
-    pub(crate) fn legacy_metadata(&self, node: usize, at: u64, bytes: &[u8]) -> Option<Vec<u8>> {
-        if !self.nodes[node].old || at >= 2 * layout::METADATA_BLOCK as u64 {
-            return Some(bytes.to_vec());
-        }
-        let (sequence, content) =
-            layout::read_superblocks(&[bytes, bytes].concat()).expect("it was just made");
-        let (_, there) = layout::read_superblocks(&self.nodes[node].disk.meta)
-            .expect("it was read when it began");
-        let content = Superblock {
-            history: History::default(),
-            ..content
-        };
-        (content
-            != Superblock {
-                history: History::default(),
-                ..there
-            })
-        .then(|| layout::superblock(sequence, &content).1)
     }
 
     /// The daemon dies, with the machine (`power`) or alone.
@@ -322,10 +279,7 @@ impl World {
                 }
             )
         });
-        let metas = std::mem::take(&mut self.nodes[node].metas).into_values();
-        let metas =
-            metas.filter_map(|(at, bytes)| Some((at, self.legacy_metadata(node, at, &bytes)?)));
-        let metas: Vec<_> = metas.collect();
+        let metas = Vec::from_iter(std::mem::take(&mut self.nodes[node].metas).into_values());
         let this = &mut self.nodes[node];
         let writes = |running: DiskOperation| match running.task {
             DiskTask::Write { range, .. } => Some((range, running.data)),

@@ -27,8 +27,6 @@ pub struct Profile {
     pub restores: Option<u64>,
     /// The metadata is external and can be restored separately.
     pub apart: bool,
-    /// Engines of the release without replica history are mixed in.
-    pub releases: bool,
     /// Something goes wrong about twice as often as this.
     pub fault_every_ms: u64,
     /// How long things go wrong in a run.
@@ -61,7 +59,6 @@ pub fn all() -> Vec<Profile> {
         rot: false,
         restores: None,
         apart: false,
-        releases: false,
         fault_every_ms: 800,
         faults_for_ms: 15_000,
     };
@@ -176,14 +173,6 @@ pub fn all() -> Vec<Profile> {
             apart: true,
             overlaps: true,
             upgrades: true,
-            ..base.clone()
-        },
-        Profile {
-            name: "releases",
-            nodes: 3,
-            releases: true,
-            apart: true,
-            overlaps: true,
             ..base.clone()
         },
         Profile {

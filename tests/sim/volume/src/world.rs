@@ -190,13 +190,6 @@ impl World {
                 change,
             }) => {
                 let chosen = self.record.change(id(node), ballot, seen, change);
-                if chosen
-                    && matches!(change, Change::Lead)
-                    && self.nodes[node].old
-                    && self.rng.one_in(2)
-                {
-                    self.record.noted = Checkpoint::default(); // its lease client is of that release as well
-                }
                 if chosen {
                     self.log(|| format!("the voters: {change:?} of {node} is chosen"));
                     invariants::set_is_good(self);
@@ -375,7 +368,6 @@ impl World {
                 self.log(|| format!("node {node} is primary in epoch {}", seen.next()));
                 self.nodes[node].client = Some(Client::new(seen.next(), set, noted));
                 let alone = set == NodeSet::only(id(node));
-                let noted = self.required_checkpoint(node, noted);
                 self.handle(
                     node,
                     Input::Promote {
@@ -530,7 +522,6 @@ impl World {
                 let data = bytes
                     .map(|source| self.bytes_of(node, range, source))
                     .unwrap_or_default();
-                self.nodes[index(peer)].erased |= self.nodes[node].old;
                 self.send(
                     (node, index(peer)),
                     session,
@@ -559,11 +550,6 @@ impl World {
                 noted,
             } => {
                 let at = self.socket_delay(node, Direction::ToClient);
-                let noted = if self.nodes[node].old {
-                    Checkpoint::default()
-                } else {
-                    noted
-                };
                 self.at(
                     at,
                     SimEvent::PendingRequest {
@@ -576,7 +562,7 @@ impl World {
                     },
                 );
             }
-            Command::Record { .. } if self.nodes[node].old => {}
+
             Command::Record { index, value } => self.nodes[node].crash_record[index] = value,
             Command::Journal(event) => self.on_event(node, event),
         }
@@ -666,7 +652,7 @@ impl World {
         let Some((at, bytes)) = self.nodes[node].metas.remove(&id) else {
             return;
         };
-        if let Some(bytes) = self.legacy_metadata(node, at, &bytes).filter(|_| !fails) {
+        if !fails {
             self.nodes[node].disk.write_meta(at, &bytes);
         }
         self.handle(node, Input::Done { id, ok: !fails });
@@ -829,8 +815,6 @@ impl World {
                     .is_some_and(|client| client.epoch == self.record.epoch);
                 if is_primary && !self.nodes[node].restored {
                     self.nodes[index(peer)].restored = false; // all invariants apply to it again
-                    self.nodes[index(peer)].erased &=
-                        self.nodes[node].old || self.nodes[index(peer)].old;
                 }
             }
             Event::Dropped { .. } => self.stats.drops += 1,

@@ -6,13 +6,9 @@ use hotspare_core::NodeId;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, describe};
 use hotspare_core::lease::{PhaseName, Status};
 use hotspare_core::takeover::{
-    CandidateFacts, Evidence, FenceEvidence, GroupFacts, Loss, Obstacle, Outlook, Readiness,
-    VoteEvidence,
+    CandidateFacts, Evidence, GroupFacts, Loss, Obstacle, Outlook, Readiness,
 };
-use hotspare_ipc::health::NOT_WELL;
 use hotspare_ipc::{CandidateSummary, GroupStatus};
-
-const SERVING: &str = "serving";
 
 /// The facts from which this node's state is described.
 pub struct StateWording<'a> {
@@ -24,16 +20,12 @@ pub struct StateWording<'a> {
     pub stopping: String,
     /// The primary that the voters do not know yet has this node's configuration.
     pub shares_config: bool,
-    pub unhealthy: &'a str,
 }
 
 impl StateWording<'_> {
-    pub fn summary(&self) -> String {
-        self.describe(&self.reasons)
-    }
-
     /// Describes the current state and all problems.
-    fn describe(&self, reasons: &[Reason]) -> String {
+    pub fn summary(&self) -> String {
+        let reasons = &self.reasons;
         let problems = reasons
             .iter()
             .filter(|reason| !reason.is_advisory())
@@ -49,29 +41,6 @@ impl StateWording<'_> {
             .join("; ")
     }
 
-    /// Returns the summary with the exact phrases that older commands match on.
-    pub fn legacy_state(&self) -> String {
-        let mut reasons = self.reasons.clone();
-        reasons.retain(|reason| reason.cause != Cause::Unhealthy);
-        match reasons.first().map(|reason| reason.cause) {
-            Some(Cause::Out) if self.status.lease_term.is_none() => {
-                return hotspare_ipc::OUT.into();
-            }
-            Some(Cause::Full) => return hotspare_ipc::FULL.into(),
-            _ => {}
-        }
-        let summary = self.describe(&reasons);
-        let state = summary
-            .strip_prefix(SERVING)
-            .map(|rest| format!("leads{rest}"))
-            .unwrap_or(summary);
-        if self.unhealthy.is_empty() {
-            state
-        } else {
-            format!("{state}{NOT_WELL}{}", self.unhealthy)
-        }
-    }
-
     /// Describes what this node is doing, unless it is only waiting for one of `reasons` to clear.
     fn activity(&self, reasons: &[Reason]) -> Option<String> {
         let StateWording { config, status, .. } = self;
@@ -82,7 +51,7 @@ impl StateWording<'_> {
         Some(match status.phase {
             PhaseName::Held if !status.quorum => "holds the lease but cannot renew it".into(),
             PhaseName::Held if self.group.is_lock() => "held by a script".into(),
-            PhaseName::Held if status.role_up => SERVING.into(),
+            PhaseName::Held if status.role_up => "serving".into(),
             PhaseName::Held => "holds the lease; the role is starting".into(),
             PhaseName::Yielding if self.stopping.is_empty() => {
                 "stopping services for a handover".into()
@@ -145,15 +114,9 @@ pub fn add_forecasts(config: &Config, me: &str, groups: &mut [GroupStatus]) {
 }
 
 fn facts(group: &Group, status: &GroupStatus) -> GroupFacts {
-    // Locks and older releases report no evidence, so this node's view of the voters stands in.
+    // Locks report no evidence, so this node's view of the voters stands in.
     let answering = status.voters.iter().filter(|voter| voter.answering);
-    let votes = answering
-        .map(|voter| (voter.name.clone(), VoteEvidence::OlderRelease))
-        .collect();
-    let assumed = Evidence {
-        votes,
-        fence: Some(FenceEvidence::Passed),
-    };
+    let assumed = Evidence::assumed(answering.map(|voter| voter.name.clone()));
 
     let candidate = |node: &CandidateSummary| CandidateFacts {
         node: NodeId::from_name(&node.name),

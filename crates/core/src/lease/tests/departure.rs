@@ -8,9 +8,7 @@ use crate::message::Leave::{self, Now, Soon};
 use std::collections::BTreeSet;
 
 fn healthy() -> VirtualCluster {
-    let mut cluster = start(THREE, true);
-    holder(&mut cluster).note_mark_reader(B, true);
-    cluster
+    start(THREE, true)
 }
 
 fn holder(cluster: &mut VirtualCluster) -> &mut Lease {
@@ -104,21 +102,14 @@ fn s3_a_candidate_that_has_missed_the_pin_neither_fences_nor_takes_over() {
 }
 
 #[test]
-fn s3_an_absent_candidate_of_an_older_release_prevents_the_pin() {
-    let mut cluster = healthy();
-    holder(&mut cluster).note_mark_reader(B, false);
-    cluster.partitioned.insert(B);
-    assert_eq!(ask(&mut cluster, &[(WITNESS, Now)], 5000), [].into());
-    cluster.partitioned.insert(WITNESS);
-    cluster.run(5000);
-    assert_eq!(cluster.primary_node(), None);
-}
-
-#[test]
 fn s4_a_holder_that_cannot_be_pinned_stops_while_it_has_the_lease() {
     for can_be_pinned in [true, false] {
         let mut cluster = healthy();
-        holder(&mut cluster).note_mark_reader(B, can_be_pinned);
+        let voters_are_changing = !can_be_pinned;
+        let lease = cluster.leases.remove(&A).unwrap();
+        cluster
+            .leases
+            .insert(A, lease.with_pin(Default::default(), voters_are_changing));
         cluster.partitioned.insert(B);
         ask(&mut cluster, &[(WITNESS, Soon)], 9000);
         assert_eq!(cluster.phase(A), PhaseName::Held);

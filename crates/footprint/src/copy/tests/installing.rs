@@ -1,4 +1,4 @@
-//! The installer and its backups, among links and the files of release 0.6.0.
+//! The installer and its backups, among links and stored journals.
 
 use crate::copy::backup::{keep, prune};
 use crate::copy::installer::{Installer, apply};

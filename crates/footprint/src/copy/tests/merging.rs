@@ -1,7 +1,7 @@
 //! The cases that random events hardly reach.
 
 use crate::copy::history::{History, Mounts};
-use crate::copy::merge::{Index, Merge, Paths, Standby, note_old_standby};
+use crate::copy::merge::{Index, Merge, Paths, Standby};
 use hotspare_protocol::footprint::{Accepted, Content, Entry, Tree};
 
 /// Each digit is the version of one file, 0 stands for none, and 9 has an ACL. `|` separates the two roots.
@@ -62,12 +62,6 @@ impl Node {
         self.history.index(&self.tree)
     }
 
-    /// The index as release 0.6.0 writes it.
-    fn old_index(&self, changed: &str) -> Index {
-        let index = serde_json::json!({"may_follow": true, "tree": self.tree, "changed": {&self.peer: [changed]}});
-        serde_json::from_value(index).unwrap()
-    }
-
     fn follow(&mut self, theirs: &Index) -> String {
         self.history
             .agree(&self.peer, &self.tree, &theirs.tree, &self.accepted);
@@ -124,10 +118,6 @@ fn a_conflict_outlasts_role_changes_and_later_edits() {
     assert_eq!(beta.follow(&alpha.index()), "conflict /a/0");
     beta.change("3", true);
     assert_eq!(alpha.follow(&beta.index()), "conflict /a/0");
-    assert!(
-        beta.index().changed["alpha"].is_empty(),
-        "0.6.0 would copy it"
-    );
 }
 
 #[test]
@@ -159,11 +149,6 @@ fn absence_is_not_an_edit() {
     let [mut alpha, mut beta] = pair("11|1");
     alpha.change("00|2", true);
     assert_eq!(beta.follow(&alpha.index()), "copy /b/0, absent /a");
-    assert_eq!(
-        beta.follow(&alpha.old_index("/a/0")),
-        "conflict /b/0, absent /a"
-    );
-    assert_eq!(alpha.index().changed["beta"], ["/b/0".to_owned()].into());
 
     alpha.mounts.insert("/a".into(), ["/a".into()].into());
     alpha.change("33|1", true);
@@ -174,17 +159,4 @@ fn absence_is_not_an_edit() {
         .agree("beta", &alpha.tree, &beta.tree, &alpha.accepted);
     alpha.change("12|1", true);
     assert_eq!(beta.follow(&alpha.index()), "copy /a/1");
-}
-
-#[test]
-fn a_node_with_the_previous_release_is_followed_but_loses_nothing() {
-    let [mut alpha, mut beta] = pair("11");
-    alpha.change("21", true);
-    assert_eq!(beta.follow(&alpha.old_index("/a/0")), "copy /a/0");
-
-    let [mut alpha, mut beta] = pair("11");
-    beta.change("31", false);
-    let old = beta.old_index("/a/0");
-    note_old_standby("alpha", "beta", &alpha.tree, &old, &mut alpha.history);
-    assert_eq!(alpha.follow(&old), "conflict /a/0");
 }

@@ -1,28 +1,20 @@
-//! The number of datagrams for many groups, and the choice of the encoding.
+//! The number of datagrams for many groups, and their encoding.
 
 use super::super::tests::{A, B, exchange, ms, pair};
 use super::*;
 use crate::reachability::{Message, Observation};
 use crate::{
-    CandidateReport, DATAGRAM_MAX, FrameBody, GroupReport, ResourceMessage, ResyncReport,
-    StartMessage, decode,
+    CandidateReport, DATAGRAM_MAX, FrameBody, GroupReport, ResourceMessage, ResyncReport, decode,
 };
-use hotspare_core::machines::Boot;
-use hotspare_core::message::{PeerMessage, Pin, ToVoter};
+use hotspare_core::message::ToVoter;
 use hotspare_core::rng::Rng;
 use hotspare_core::{Epoch, GroupId, Incarnation};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// Starts node B, which connects to `sender`. Without a boot, its handshake is that of 0.3.0.
-fn connect(sender: &mut Endpoint, is_current: bool) -> Endpoint {
+/// Starts node B, which connects to `sender`.
+fn connect(sender: &mut Endpoint) -> Endpoint {
     let (_, mut receiver) = pair();
-    if is_current {
-        receiver.set_boot(Boot {
-            id: 1,
-            started: ms(0),
-        });
-    }
     exchange(ms(0), &mut receiver, sender, A, b"hello", &mut Vec::new());
     receiver
 }
@@ -82,7 +74,7 @@ fn reports(groups: u64) -> Vec<Frame> {
 }
 
 #[test]
-fn reports_share_datagrams_until_the_peer_is_downgraded() {
+fn reports_share_datagrams() {
     let (mut sender, _) = pair();
     let frames = reports(150);
     let batch = Batch {
@@ -94,12 +86,10 @@ fn reports_share_datagrams_until_the_peer_is_downgraded() {
         "reports open no session"
     );
 
-    for (is_current, datagrams) in [(false, 450), (true, 2), (false, 450)] {
-        let mut receiver = connect(&mut sender, is_current);
-        let received = deliver(&mut sender, &mut receiver, batch);
-        assert_eq!(received.len(), datagrams);
-        assert_eq!(received.concat(), frames);
-    }
+    let mut receiver = connect(&mut sender);
+    let received = deliver(&mut sender, &mut receiver, batch);
+    assert_eq!(received.len(), 2);
+    assert_eq!(received.concat(), frames);
 }
 
 #[test]
@@ -110,51 +100,16 @@ fn every_renewal_travels_with_its_voter_list_and_resources() {
         messages: &frames,
         reports: &[],
     };
-    for (is_current, datagrams) in [(true, 4), (false, 17)] {
-        let (mut sender, _) = pair();
-        let mut receiver = connect(&mut sender, is_current);
-        let mut received = deliver(&mut sender, &mut receiver, batch);
-        assert_eq!(received.len(), datagrams);
-        for datagram in &mut received {
-            assert_eq!(datagram.remove(0), Frame::voters(5));
-            assert!(datagram.len().is_multiple_of(2));
-        }
-        assert_eq!(received.concat(), frames);
+
+    let (mut sender, _) = pair();
+    let mut receiver = connect(&mut sender);
+    let mut received = deliver(&mut sender, &mut receiver, batch);
+    assert_eq!(received.len(), 4);
+    for datagram in &mut received {
+        assert_eq!(datagram.remove(0), Frame::voters(5));
+        assert!(datagram.len().is_multiple_of(2));
     }
-}
-
-#[test]
-fn an_older_release_loses_nothing_to_a_message_that_it_cannot_read() {
-    let [ask, pin, query] = [
-        FrameBody::Peer(PeerMessage::Ask { request: 1, to: B }),
-        FrameBody::Peer(PeerMessage::Pin {
-            pin: Pin::default(),
-            wish: 0,
-            effective: false,
-        }),
-        FrameBody::Start(StartMessage::Query),
-    ]
-    .map(|body| Frame {
-        group: GroupId(1),
-        body,
-    });
-    let frames = [ask.clone(), pin, query.clone()];
-
-    assert_eq!(
-        legacy::pack(&[], &frames, None),
-        [ask, query].map(|frame| legacy::encode(&[frame]))
-    );
-    assert_eq!(
-        legacy::pack(&[], &frames, Some(crate::Release([0, 4, 0]))).len(),
-        3
-    );
-}
-
-#[test]
-fn the_handshake_of_0_4_0_selects_the_legacy_encoding() {
-    let payload = [&[0; 16][..], &[0, 0, 0, 4, 0, 0], &[1]].concat();
-    let reads_bulk = |bytes| super::super::Introduction::parse(ms(0), bytes).reads_bulk;
-    assert!(reads_bulk(&payload) && !reads_bulk(&payload[..22]));
+    assert_eq!(received.concat(), frames);
 }
 
 #[test]

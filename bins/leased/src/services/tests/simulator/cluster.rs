@@ -289,7 +289,7 @@ impl Cluster {
             primary: status.lease_term.is_some(),
             serving: status.role_up && machine.processes.iter().all(|it| it.service.is_active()),
             server_units: supervisor.server_units(),
-            recovery: Some(recovery),
+            recovery,
             faulty_units,
             reasons,
             ..CandidateReport::default()
