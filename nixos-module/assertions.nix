@@ -196,12 +196,6 @@ in
       ++ map hasBacking topology.localVolumes
       ++ map (
         volume:
-        require (
-          volume.size == null || topology.converges
-        ) "${volumeOption volume}.size needs ${prefix}.defaults." "Set ${prefix}.defaults = \"0.7\"."
-      ) topology.volumes
-      ++ map (
-        volume:
         outsideStore "groups.${volume.group}.volumes.${volume.name}.luks.keyFile" volume.luks.keyFile
       ) topology.volumes
     );

@@ -8,8 +8,6 @@
 let
   inherit (lib) concatMap mapAttrsToList optional;
 
-  converges = cfg.defaults != null;
-
   node = name: arguments: properties: children: {
     inherit
       name
@@ -38,6 +36,9 @@ let
       ++ map (path: "+${path}") (sorted (lib.concatLists (lib.attrValues options.state)))
       ++ map (entry: "-${entry}") (sorted options.exclude)
     );
+  # An upgrade adds these lines to a file without `defaults`, and the nodes must still agree meanwhile.
+  # hotspare-converge.service compares `import-from` itself.
+  uncompared = lines: if cfg.defaults == null then derived lines else lines;
   binds = mapAttrsToList (mountPoint: source: leaf "bind" [ source mountPoint ] { });
 
   fence =
@@ -121,7 +122,8 @@ let
     node "volume" [ name ] { inherit (options) port; } (
       ifSet options.backing (backing null)
       ++ mapAttrsToList backing options.backings
-      ++ optional (options.create && converges) (leaf "create" [ ] { inherit (options) size; })
+      ++ ifSet options.size (size: leaf "create" [ ] { inherit size; })
+      ++ uncompared (optional (options.create && options.size == null) (leaf "create" [ ] { }))
       ++ setting "frontend" options.frontend
       ++ optional (options.asynchronous.nodes != [ ]) (
         leaf "asynchronous" options.asynchronous.nodes {
@@ -172,7 +174,7 @@ let
       ++ setting "hostname" options.hostName
       ++ setting "footprint" options.footprint
       ++ repeated "sync-path" options.syncPaths
-      ++ lib.optionals converges (setting "import-from" options.importFrom)
+      ++ uncompared (setting "import-from" options.importFrom)
       ++ setting "address-order" options.addressOrder
       ++ mapAttrsToList (volume name) options.volumes
       ++ ifSet options.replica replica

@@ -48,14 +48,10 @@ let
     )) (inventory.concrete ++ inventory.startedAtBoot)
     ++ topology.concatLocalGroups (name: group: groups.${name}.derived.units ++ group.services);
 
-  withoutImport = topology.concatLocalGroups (
-    name: group: lib.optionals (group.importFrom == null) (lib.attrNames groups.${name}.binds)
-  );
-
   # crates/state/src/locations.rs describes the fields.
   plan = pkgs.writeText "hotspare-locations.json" (
     builtins.toJSON {
-      inherit directories withoutImport;
+      inherit directories;
       inherit (topology) host;
       configuration = "${config.environment.etc."hotspare/cluster.kdl".source}";
       enabled = sortedSet (lib.filter inventory.isService enabled);
@@ -76,18 +72,15 @@ let
   # A boot into another generation does not run the pre-switch checks.
   verifyAtStart =
     name: _:
-    map (
-      unit:
-      lib.nameValuePair "hotspare-${unit}-${name}" {
-        serviceConfig.ExecStartPre = "${command "verify"} ${name}";
-      }
-    ) ([ "admit" ] ++ lib.optional (groups.${name}.root != null && !topology.converges) "state");
+    lib.nameValuePair "hotspare-admit-${name}" {
+      serviceConfig.ExecStartPre = "${command "verify"} ${name}";
+    };
 in
 {
   config = lib.mkIf (cfg.enable && topology.usesOptions) (
     lib.mkMerge [
       {
-        systemd.services = lib.listToAttrs (concatAttrs verifyAtStart topology.checkedGroups) // {
+        systemd.services = lib.mapAttrs' verifyAtStart topology.checkedGroups // {
           hotspare-record-locations = {
             description = "Record which volume stores each state directory";
             wantedBy = [ "multi-user.target" ];

@@ -94,7 +94,7 @@ in
           isEnforced = lib.any (
             group:
             group.footprint == "enforce"
-            || group.footprint == null && cfg.defaults != null && group.modules ++ group.services != [ ]
+            || group.footprint == null && group.modules ++ group.services != [ ]
             || group.syncPaths != [ ]
           ) (lib.attrValues localGroups);
           isWanted = cfg.footprint.enable || isEnforced;

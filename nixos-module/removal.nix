@@ -72,7 +72,7 @@ let
         for link in /var/lib/hotspare-gate/protected/*; do
           [ ! -L "$link" ] || echo "<4>$(readlink "$link") is a local directory again; the data that the cluster wrote stays on the volume"
         done
-        rm -rf /var/lib/hotspare-gate/{protected,superseded} /run/hotspare-gate/all.unprotected
+        rm -rf /var/lib/hotspare-gate/protected /run/hotspare-gate/all.unprotected
       '';
 
   release =
@@ -134,8 +134,8 @@ in
       "L+".argument = "${target}";
     }) links;
 
-    # The groups must stop while their generated units still exist. Every release has hotspare.target, so a switch
-    # stops it only if it removes hotspare.
+    # The groups must stop while their generated units still exist. A switch stops hotspare.target only
+    # if it removes hotspare.
     systemd.services.hotspare-leave = {
       description = "Stop the hotspare groups before a switch removes hotspare";
       wantedBy = [

@@ -1,17 +1,15 @@
-# Creates the state directories of a group's services on its volume, and protects the data that a host already has.
+# Describes the state directories of a group's services to hotspare, and protects the data that a host already has.
 {
   config,
   hotspareAnalysis,
   lib,
   options,
   pkgs,
-  utils,
   ...
 }:
 let
   cfg = config.services.hotspare;
   inherit (import ./util.nix lib)
-    concatAttrs
     isWithin
     isWithinAny
     normalize
@@ -19,22 +17,15 @@ let
   inherit (import ./topology.nix { inherit config lib; })
     checkedGroups
     concatLocalGroups
-    converges
-    gateFile
     guardedGroups
     host
     localGroups
-    moduleGroups
     mountPointsOf
     roleUnit
     ;
   inherit (hotspareAnalysis) groups inventory;
-  inherit (lib) escapeShellArg escapeShellArgs;
+  inherit (lib) escapeShellArgs;
 
-  statefulGroups = lib.filterAttrs (name: _: groups.${name}.root != null) moduleGroups;
-  # In a cluster that converges, hotspare-converge.service imports the directories.
-  preparedGroups = lib.optionalAttrs (!converges) statefulGroups;
-  records = "/var/lib/hotspare-gate/superseded";
   idsByName =
     kind: ids:
     lib.mapAttrs' (key: lib.nameValuePair config.users.${kind}.${key}.name) (
@@ -68,7 +59,6 @@ let
     in
     {
       inherit
-        converges
         directories
         explicitMounts
         host
@@ -80,6 +70,9 @@ let
       inherit (groups.${name}) users versions;
       group = name;
       volume = toString group.stateVolume;
+      bindSources = map normalize (
+        lib.attrValues (group.volumes.${toString group.stateVolume}.binds or { })
+      );
       linkTargets =
         map normalize hotspareAnalysis.state.hostTrees
         ++ explicitMounts
@@ -95,16 +88,10 @@ let
       (name: group: pkgs.writeText "hotspare-state-${name}.json" (builtins.toJSON (specOf name group)))
       (
         lib.filterAttrs (
-          _: group: group.modules ++ group.services != [ ] || converges && group.replica != null
+          _: group: group.modules ++ group.services != [ ] || group.replica != null
         ) localGroups
       );
   command = name: action: "${lib.getExe' cfg.package "hotspare"} state ${action} ${specs.${name}}";
-
-  oneshot = name: action: {
-    Type = "oneshot";
-    RemainAfterExit = true;
-    ExecStart = command name action;
-  };
 
   # A boot runs no pre-switch checks. Without its replica, the node is not eligible, and the status shows that.
   admission =
@@ -115,7 +102,6 @@ let
       requiredBy =
         map (volume: "hotspare-replicate@${volume}.service") (lib.attrNames group.volumes)
         ++ lib.optional (group.volumes == { }) (roleUnit name "cluster-lease" "service")
-        ++ lib.optional (preparedGroups ? ${name}) "hotspare-supersede-${name}.service"
         ++ [ "hotspare-record-locations.service" ];
       after = [
         "local-fs.target"
@@ -131,60 +117,12 @@ let
         IgnoreOnIsolate = true;
         StartLimitIntervalSec = 0;
       };
-      serviceConfig = oneshot name "admit";
+      serviceConfig = {
+        Type = "oneshot";
+        RemainAfterExit = true;
+        ExecStart = command name "admit";
+      };
     };
-
-  services =
-    name: _:
-    let
-      inherit (groups.${name}) binds derived root;
-      gate = roleUnit name "cluster-lease" "service";
-      rootMount = "${utils.escapeSystemdPath (toString root)}.mount";
-      escaped = map utils.escapeSystemdPath (lib.attrNames binds);
-      mounts = map (path: "${path}.mount") escaped;
-      # The services assert that the bind mounts exist. Without any, they must depend on the checks themselves.
-      dependents = if binds == { } then derived.members.services else mounts;
-    in
-    [
-      (lib.nameValuePair "hotspare-state-${name}" {
-        description = "Create the state directories of group ${name} on its volume";
-        # Nothing starts it in a cluster that converges, but an instance from before must still stop with the group.
-        requiredBy = lib.optionals (!converges) dependents;
-        before = dependents ++ map (path: "hotspare-fsck@${path}.service") escaped;
-        after = [
-          gate
-          rootMount
-        ];
-        partOf = [ (roleUnit name "cluster-primary" "target") ];
-        # Stopping it would unmount the directories.
-        restartIfChanged = false;
-        unitConfig = {
-          X-StopOnRemoval = false;
-          DefaultDependencies = false;
-          IgnoreOnIsolate = true;
-          StartLimitIntervalSec = 0;
-          ConditionPathExists = gateFile name;
-          ConditionPathIsMountPoint = toString root;
-          # Without the disk that holds an original, an empty directory would be imported in its place.
-          RequiresMountsFor = lib.unique (map dirOf (lib.attrNames binds));
-          StopPropagatedFrom = [
-            gate
-            rootMount
-          ];
-          OnFailure = "hotspare-giveup@${name}:hotspare-state-${name}.service.service";
-        };
-        serviceConfig = oneshot name "prepare" // {
-          Slice = "cluster-${name}.slice";
-        };
-      })
-    ]
-    ++ lib.optional (!converges) (
-      lib.nameValuePair "hotspare-supersede-${name}" {
-        description = "Record which local directories the volume of group ${name} replaces";
-        wantedBy = [ "multi-user.target" ];
-        serviceConfig = oneshot name "supersede";
-      }
-    );
 
   # The generator's unit runs before every start of a member. search-path.nix gives it a PATH.
   startCheck =
@@ -193,32 +131,6 @@ let
       overrideStrategy = "asDropin";
       serviceConfig.ExecStart = command name "start";
     };
-
-  # Without its group, a service can write to the local directories again, so they are no longer superseded.
-  forget = {
-    description = "Forget the local directories that former groups have replaced";
-    wantedBy = [ "multi-user.target" ];
-    unitConfig.ConditionDirectoryNotEmpty = records;
-    serviceConfig.Type = "oneshot";
-    script = ''
-      find ${records} -mindepth 1 -maxdepth 1 ${
-        lib.concatMapStrings (name: "! -name ${escapeShellArg name} ") (lib.attrNames statefulGroups)
-      }-exec rm -r {} +
-    '';
-  };
-
-  # The check of a group disappears with its last module, while its primary still has the mounts.
-  checkFormerGroups = pkgs.writeShellScript "hotspare-former-groups" ''
-    for directory in ${records}/*; do
-      group=''${directory##*/}
-      case " ${toString (lib.attrNames statefulGroups)} " in *" $group "*) continue ;; esac
-      if [ -d "$directory" ] && [ "$1" != boot ] && ${config.systemd.package}/bin/systemctl is-active -q "nixos-modules-$group.target"; then
-        echo "hotspare: cannot remove the last module of group $group while it runs on ${host}" >&2
-        echo 'Run `hotspare out` before the switch and `hotspare back` after it.' >&2
-        exit 1
-      fi
-    done
-  '';
 
   # NixOS creates home directories during activation, when the volume is not mounted.
   mountPoints = concatLocalGroups (
@@ -270,11 +182,6 @@ in
         ) specs;
         systemd.services =
           lib.mapAttrs' admission checkedGroups // lib.listToAttrs (map startCheck guardedGroups);
-      }
-      {
-        systemd.services = lib.listToAttrs (concatAttrs services statefulGroups) // {
-          hotspare-forget-groups = forget;
-        };
         systemd.tmpfiles.settings."00-hotspare-homes" = lib.listToAttrs (map homeRule usersWithHome);
         # The name orders it before `users`, which cannot be given a dependency if userborn or sysusers replaces it.
         system.activationScripts."00-hotspare-homes".text =
@@ -282,16 +189,8 @@ in
             "${createHomes}";
       }
       (lib.optionalAttrs (options.system ? preSwitchChecks) {
-        system.preSwitchChecks = lib.optionalAttrs (!converges) {
-          hotspare-former-groups = ''${checkFormerGroups} "''${2-}"'';
-        };
-      })
-      (lib.optionalAttrs (options.system ? preSwitchChecks) {
         system.preSwitchChecks = lib.mapAttrs' (
-          name: _:
-          lib.nameValuePair "hotspare-state-${name}" ''PATH=${
-            lib.makeBinPath [ config.systemd.package ]
-          } ${command name "check"} "''${2-}"''
+          name: _: lib.nameValuePair "hotspare-state-${name}" ''${command name "check"} "''${2-}"''
         ) checkedGroups;
       })
     ]

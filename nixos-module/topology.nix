@@ -7,7 +7,6 @@ in
 rec {
   host = config.networking.hostName;
   usesOptions = cfg.configFile == null;
-  converges = cfg.defaults != null;
   voters =
     if cfg.voters == null then lib.attrNames cfg.nodes ++ lib.attrNames cfg.quorumDisks else cfg.voters;
   # The previous voters keep running until a change is done.
@@ -43,8 +42,8 @@ rec {
     cfg.enable && lib.any (group: mountPointsOf group != [ ]) (lib.attrValues localGroups)
   ) (lib.filterAttrs (_: group: group.modules ++ group.services != [ ]) localGroups);
   # The names of the groups whose state volume has a manifest.
-  guardedGroups = lib.optionals converges (
-    lib.filter (name: cfg.groups.${name}.stateVolume != null) (lib.attrNames checkedGroups)
+  guardedGroups = lib.filter (name: cfg.groups.${name}.stateVolume != null) (
+    lib.attrNames checkedGroups
   );
   hasData = group: group.replica != null || mountPointsOf group != [ ];
 
@@ -75,9 +74,7 @@ rec {
       targets = withSuffix "target" systemd.targets;
       where = units: test: lib.attrNames (lib.filterAttrs (_: test) units);
       # The parents of these units are derived from the containers' options, which depend on this function.
-      hostUnits = lib.filterAttrs (
-        name: _: builtins.match "(hotspare-state|nixos-members)-.*" name == null
-      ) (services // targets);
+      hostUnits = lib.filterAttrs (name: _: !lib.hasPrefix "nixos-members-" name) (services // targets);
       requirements = unit: unit.requires ++ unit.bindsTo;
       dependencies = unit: requirements unit ++ unit.wants;
       parents = unit: unit.wantedBy ++ unit.requiredBy;

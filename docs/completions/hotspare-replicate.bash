@@ -145,7 +145,7 @@ _hotspare__replicate() {
             return 0
             ;;
         hotspare__subcmd__replicate__subcmd__create)
-            opts="-h --first --again --if-blank --wait --format --destroy --sector-size --help"
+            opts="-h --first --again --if-blank --format --destroy --sector-size --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -48,7 +48,6 @@ complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand cr
 complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand create" -l first -d 'Keep the data on this backing and use it as the source of the initial sync'
 complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand create" -l again -d 'Replace an existing replica. Refused if it may be the only up-to-date one'
 complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand create" -l if-blank -d 'Do nothing if the replica exists, and refuse a backing with any other signature. --first and --format are ignored if the volume is known to have data already. Safe to run at every boot'
-complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand create" -l wait -d 'With --first, wait until every other candidate has a blank replica, or the volume is known to have data'
 complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand create" -s h -l help -d 'Print help'
 complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand run" -s h -l help -d 'Print help'
 complete -c hotspare-replicate -n "__fish_hotspare_replicate_using_subcommand serve" -s h -l help -d 'Print help'

@@ -177,7 +177,7 @@ let
         concatMap (claim: lib.optionals (lib.any (isWithin directory) claim.paths) claim.services) claims
       )
     );
-    versions = lib.optionalAttrs (topology.converges && topology.hasData group) (
+    versions = lib.optionalAttrs (topology.hasData group) (
       findVersions group {
         inherit claims;
         inherit (expected) directories;

@@ -4,7 +4,6 @@
 {
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {

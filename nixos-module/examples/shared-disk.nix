@@ -3,7 +3,6 @@
 {
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     heartbeat.disk = "/dev/disk/by-id/wwn-0x60014051a2b3c4d6"; # initialise it with hotspare-heartbeat format

@@ -3,7 +3,6 @@
 {
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     cluster = "pair";
     nodes = {

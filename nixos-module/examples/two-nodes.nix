@@ -17,7 +17,6 @@ in
 {
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     cluster = "shop";
     nodes = {

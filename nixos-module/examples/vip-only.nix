@@ -2,7 +2,6 @@
 {
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     cluster = "demo";
     nodes = {

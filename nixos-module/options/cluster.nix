@@ -39,12 +39,9 @@ in
 {
   options.services.hotspare = {
     cluster = example "shop" (required hostName "Name of the cluster.");
-    defaults = example "0.7" (
-      optional (types.enum [ "0.7" ]) ''
-        Release whose behaviour the cluster has, like {option}`system.stateVersion`. With `0.7`, which is recommended, running
-        groups follow each deployment by themselves, and {option}`onHang`, {option}`onQuorumLoss` and {option}`footprint`
-        have their recommended values. Every node needs release 0.7.0 or later.''
-    );
+    defaults = optional (types.enum [
+      "0.7"
+    ]) "Has no effect. It is written to the configuration, so it must be the same on all nodes.";
     port = mkOption {
       type = types.ints.between 1 65533;
       default = 7400;

@@ -106,7 +106,7 @@ in
         }
         (
           attrsOf (types.nullOr types.str) ''
-            Versions of the group's services, by module or unit. With {option}`services.hotspare.defaults`, a node does not start a service on data that a later version has used.
+            Versions of the group's services, by module or unit. A node does not start a service on data that a later version has used.
             The version of a service with state is derived from its package or its container's tag. An entry overrides it, and `null` exempts the service.''
         );
     stateVolume =
@@ -119,7 +119,7 @@ in
             null;
         defaultText = lib.literalMD "the group's only volume";
       };
-    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. With {option}`services.hotspare.defaults`, it is needed only if several candidates have data or one is unreachable. Otherwise a switch that would hide data is refused without it. Remove it after the import.";
+    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. It is needed only if several candidates have data or one is unreachable. Remove it after the import.";
     services = example [ "postgresql.service" ] (
       listOf unitName ''
         Units that run only on the primary. They start in this order and stop in reverse order.
@@ -169,29 +169,29 @@ in
         ])
         "Reaction to a critical host health check. `tell` only reports it; `move` also switches over to a healthy node.";
     onHang =
-      defaultsTo "warn"
+      defaultsTo "failover"
         (types.enum [
           "warn"
           "failover"
         ])
-        "Reaction to a server that no longer accepts clients. `warn` only reports it; `failover` treats it as a failure, and is recommended.";
+        "Reaction to a server that no longer accepts clients. `warn` only reports it; `failover` treats it as a failure.";
     busyTimeout =
       defaultsTo "5min" duration
         "Time without progress after which a server that has clients counts as hung.";
     footprint =
-      defaultsTo "warn"
+      defaultsTo "enforce"
         (types.enum [
           "warn"
           "enforce"
         ])
-        "`enforce` runs the footprint monitor, and degrades the group for unreplicated data, a file that a standby lacks or a failed rehearsal. With `warn`, the monitor is optional and only warns. `enforce` is recommended.";
+        "`enforce` runs the footprint monitor, and degrades the group for unreplicated data, a file that a standby lacks or a failed rehearsal. With `warn`, the monitor is optional and only warns.";
     onQuorumLoss =
-      defaultsTo "kill"
+      defaultsTo "suspend"
         (types.enum [
           "kill"
           "suspend"
         ])
-        "Reaction to a lease that cannot be renewed. `kill` stops the services. `suspend` freezes them, so that they continue with their connections if no other node has taken over, and is recommended.";
+        "Reaction to a lease that cannot be renewed. `kill` stops the services. `suspend` freezes them, so that they continue with their connections if no other node has taken over.";
     bootGrace = defaultsTo "10s" duration "Time to wait for the preferred node during a cold start.";
     holdDown =
       defaultsTo "10s" duration

@@ -76,10 +76,10 @@ in
       attrsOf types.str "Per-node overrides of {option}`backing`."
     );
     create = flag ''
-      Whether to create the replica automatically if the backing device is blank. In a new cluster, the first
-      candidate also creates the file system of {option}`mount`. A device with any known signature, such as a file system or a partition table, is never overwritten.'';
+      Whether to create the replica automatically if the backing device is blank. For a new volume, the
+      primary also creates the file system of {option}`mount`. A device with any known signature, such as a file system or a partition table, is never overwritten.'';
     size = example "20GiB" (
-      optional types.str "Size of a backing file that each candidate creates, and enlarges when this grows. It implies {option}`create`, and needs {option}`services.hotspare.defaults`. A volume never shrinks."
+      optional types.str "Size of a backing file that each candidate creates, and enlarges when this grows. It implies {option}`create`. A volume never shrinks."
     );
     port = defaultsToText "the next unused port of the cluster" types.port ''
       TCP port for replication. Volumes without this option are numbered from {option}`services.hotspare.port` + 3

@@ -12,7 +12,6 @@ in
 
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     cluster = "demo";
     # With agenix or sops-nix, name this node's decrypted key:

@@ -70,31 +70,11 @@ in
     };
   } (derived plain);
   "a complete group causes no message" = expect "" (messages plain);
-  "services wait for the check of a volume without bind mounts" = expect [ true true ] (
-    let
-      config = withGroup {
-        exclude = [
-          "/var/lib/notes"
-          "/var/lib/notes-index"
-        ];
-        volumes.data = {
-          backing = "/dev/vdb";
-          mount.path = "/var/lib/postgresql";
-        };
-      } { };
-      check = config.systemd.services.hotspare-state-default;
-    in
-    map (lib.elem "postgresql.service") [
-      check.requiredBy
-      check.before
-    ]
-  );
   "a node that fails the checks at boot starts no replica and records nothing" =
     let
       unit = (withModule { }).systemd.services.hotspare-admit-default;
       dependents = [
         "hotspare-replicate@data.service"
-        "hotspare-supersede-default.service"
         "hotspare-record-locations.service"
       ];
     in
@@ -105,10 +85,6 @@ in
         true
       ]
       [ unit.requiredBy unit.before (lib.hasInfix "verify-locations" unit.serviceConfig.ExecStartPre) ];
-  "an import waits for the file systems of the originals" =
-    expect [ "/data" "/var/lib" "/var/lib/private" ]
-      (withGroup { state.notes = [ "/data/files" ]; } { })
-      .systemd.services.hotspare-state-default.unitConfig.RequiresMountsFor;
   "an explicit uid is kept" =
     expect 400
       (withModule { users.users.notes.uid = lib.mkDefault 400; }).users.users.notes.uid;

@@ -23,7 +23,7 @@ let
   withVolumeExample =
     module:
     (evaluate "alpha" [
-      (import ./without-defaults.nix lib ../../nixos-module/examples/volume.nix)
+      ../../nixos-module/examples/volume.nix
       module
     ]).config;
 in
@@ -46,7 +46,7 @@ in
   configTextOf =
     file:
     (evaluate "alpha" [
-      (import ./without-defaults.nix lib ../../nixos-module/examples/workloads/common.nix)
+      ../../nixos-module/examples/workloads/common.nix
       { services.hotspare = builtins.fromJSON (builtins.readFile file); }
     ]).config.services.hotspare.configText;
   system = module: (withVolumeExample module).system.build.toplevel.drvPath;
@@ -56,7 +56,7 @@ in
       configWith = withVolumeExample;
     }
     // import ./analysis.nix { inherit evaluate lib; }
-    // import ./converge.nix { inherit evaluate lib; }
+    // import ./versions.nix { inherit evaluate lib; }
     // import ./per-host.nix { inherit evaluate lib; }
     // import ./placement.nix { inherit evaluate lib; };
   options = lib.filter (option: !(option.internal or false)) (

@@ -6,7 +6,7 @@ rec {
   on =
     host: group: module:
     (evaluate host [
-      (import ./without-defaults.nix lib ../../nixos-module/examples/workloads/common.nix)
+      ../../nixos-module/examples/workloads/common.nix
       ./notes.nix
       {
         services.notes.enable = lib.mkDefault true;

@@ -103,12 +103,6 @@ let
       services.postgresql.enable = true;
       services.hotspare.groups.default.services = [ name ];
     }).systemd.targets.postgresql.wantedBy;
-  createCommand =
-    candidates:
-    unit "hotspare-create-data.service" (withGroup {
-      candidates = lib.mkForce candidates;
-      volumes.data.create = true;
-    });
 in
 {
   "Podman containers stay in their service" = expect (gatedWith "--cgroups=split") (
@@ -185,22 +179,41 @@ in
   "configFile passes the key to replication" = contains "node.key:/run/secrets/key" (
     unit "hotspare-replicate@.service" (ownFile null)
   );
-  "the first candidate formats a new volume" =
-    contains "--if-blank --first --format=ext4\n"
-      (createCommand [
-        "alpha"
-        "beta"
-      ]);
-  "other candidates create an empty replica" = contains "--if-blank\n" (createCommand [
-    "beta"
-    "alpha"
-  ]);
-  "the node with the data to import creates the volume" = contains "--wait --if-blank\n" (
-    unit "hotspare-create-data.service" (withGroup {
-      importFrom = "beta";
-      volumes.data.create = true;
-    })
-  );
+  "create and importFrom are compared between nodes only in a file with defaults" =
+    let
+      declared =
+        defaults:
+        lib.filter (line: builtins.match " *(create|import-from|defaults).*" line != null) (
+          lines
+            (configWith {
+              services.hotspare = {
+                inherit defaults;
+                groups.default = {
+                  importFrom = "beta";
+                  volumes.data.create = true;
+                };
+              };
+            }).services.hotspare.configText
+        );
+    in
+    expect
+      [
+        [
+          "    import-from \"beta\" // derived by the NixOS module"
+          "        create // derived by the NixOS module"
+        ]
+        [
+          "defaults \"0.7\""
+          "    import-from \"beta\""
+          "        create"
+        ]
+      ]
+      (
+        map declared [
+          null
+          "0.7"
+        ]
+      );
   "durations can have fractions" = contains "outage-budget \"1.5s\"" (
     kdl (withGroup {
       outageBudget = "1.5s";

@@ -62,5 +62,5 @@ def check_template(store: Store, hotspare: Path, check: Callable[[str], Abstract
         (flake / "flake.nix").write_text(text.replace("git+file:///srv/git/hotspare", f"path:{store.source}"))
         systems = store.build_all(flake, [f"nixosConfigurations.{node}.config.system.build.toplevel" for node in NODES])
         configuration = store.host_path(os.readlink(store.host_path(systems[0]) / "etc/hotspare/cluster.kdl")).read_text()
-        assert 'defaults "0.7"' in configuration and f'key="{(flake / "keys/witness.pub").read_text().strip()}"' in configuration, configuration
+        assert f'key="{(flake / "keys/witness.pub").read_text().strip()}"' in configuration, configuration
         assert store.flake_command("eval", "--raw", f"path:{flake}#apps.{SYSTEM}.keys.program").endswith("-hotspare-keys")

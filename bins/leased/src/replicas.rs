@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 /// A connected volume daemon and the last update sent to it.
 struct VolumeClient {
     client: Client,
-    is_blank: bool,
     is_stalled: bool,
     last_sent: Option<ControlReply>,
     catching_up: Option<ResyncSummary>,
@@ -47,7 +46,6 @@ impl VolumeClients {
         volume: &str,
         client: &Client,
         data: ReplicaState,
-        is_blank: bool,
         is_stalled: bool,
     ) -> Option<Input> {
         let known = if self.is_current(client.id, volume) {
@@ -60,7 +58,6 @@ impl VolumeClients {
                 volume.to_owned(),
                 VolumeClient {
                     client: client.clone(),
-                    is_blank,
                     is_stalled,
                     last_sent: None,
                     catching_up: None,
@@ -181,11 +178,6 @@ impl VolumeClients {
                 daemon.last_sent = Some(update);
             }
         }
-    }
-
-    /// Returns whether any local replica is not known to be blank.
-    pub fn may_have_data(&self, group: &Group) -> bool {
-        self.connected.values().filter(|it| it.is_blank).count() < group.volumes.len()
     }
 
     /// Returns the name of the first connected volume.

@@ -32,9 +32,6 @@ pub enum Action {
         /// ignored if the volume is known to have data already. Safe to run at every boot.
         #[arg(long, conflicts_with_all = ["again", "destroy"])]
         if_blank: bool,
-        /// With --first, wait until every other candidate has a blank replica, or the volume is known to have data.
-        #[arg(long, requires = "if_blank")]
-        wait: bool,
         /// Create a file system first. An existing one requires --destroy, unless it is an ext4 that was never used.
         /// Also creates the LUKS container and the logical volumes that the configuration declares.
         #[arg(long, value_name = "TYPE", requires = "first", value_parser = ["ext4", "xfs", "btrfs"])]

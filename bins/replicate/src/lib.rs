@@ -94,7 +94,6 @@ fn execute(args: &Args) -> Result<Exit> {
             first,
             again,
             if_blank,
-            wait,
             format,
             destroy,
             sector_size,
@@ -112,8 +111,7 @@ fn execute(args: &Args) -> Result<Exit> {
                 sector_size: *sector_size,
             };
             if *if_blank {
-                return create::create_if_blank(&config.cluster, group, spec, me, options, *wait)
-                    .inspect(|_| notify::ready("the replica exists"));
+                return create::create_if_blank(&config.cluster, group, spec, me, options);
             }
             create::create(&config.cluster, group, spec, me, &options)
         }

@@ -85,6 +85,9 @@ pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
     for bind in binds {
         let root = &bind.parent.mount_point;
         ensure!(is_mounted(root), No, "{root} is not mounted");
+        spec.map_or(Ok(()), |spec| {
+            spec.check_new_directory(&bind.mount.mount_point)
+        })?;
         let Some(local) = local_data(bind, spec) else {
             continue;
         };

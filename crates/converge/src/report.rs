@@ -38,9 +38,11 @@ pub fn hash(part: &str) -> u32 {
     digest(part.as_bytes()) as u32
 }
 
-/// Returns the digest of the cluster's settings and of the group's storage, part of which NixOS derives on each node.
+/// Returns the digest of the cluster's settings, and of the group's storage and its source. On NixOS, derived lines can
+/// name these.
 pub fn config_digest(config: &Config, group: &Group) -> u64 {
-    let storage = Vec::from_iter(group.storage_parts()).join("\n");
+    let storage = group.storage_parts().into_iter();
+    let storage = Vec::from_iter(storage.chain(group.import_from.clone())).join("\n");
     digest(format!("{:x}\n{storage}", config.settings).as_bytes())
 }
 

@@ -150,7 +150,6 @@ pub fn record_alone(group: &Group, volume: &Volume, me: &str, epoch: u64) -> Res
         volume: volume.clone(),
         born: false,
         fit: false,
-        blank: false,
         stalled: false,
     };
     let request = ControlRequest::InSync {

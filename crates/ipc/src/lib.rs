@@ -224,9 +224,6 @@ pub enum ControlRequest {
         volume: String,
         born: bool,
         fit: bool,
-        /// It has never held data.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        blank: bool,
         /// The primary's disk stalls, so it asks for `may_fail_over`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         stalled: bool,

@@ -117,7 +117,6 @@ fn request_format() {
                 group: group(),
                 volume: volume(),
                 born: true,
-                blank: false,
                 stalled: false,
                 fit: false,
             },

@@ -104,7 +104,7 @@ fn check_account(
 
 /// Returns the directories in which the group's accounts can own files.
 fn trees(spec: &Spec) -> Vec<String> {
-    let names = spec.directories.iter().map(|it| spec.names_of(it));
+    let names = spec.directories.iter().map(|it| tree::with_alias(it));
     let aliases = names.flat_map(|names| names.into_iter().skip(1));
     let mounts = spec
         .explicit_mounts

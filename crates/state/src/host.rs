@@ -2,7 +2,7 @@
 
 use hotspare_config::parts::Parts;
 use hotspare_os::mounts::{self, MountEntry};
-use hotspare_os::{files, prelude::*, systemctl};
+use hotspare_os::{files, prelude::*};
 use std::path::{Path, PathBuf};
 
 pub trait Host {
@@ -12,18 +12,10 @@ pub trait Host {
     /// Returns the device of the file system that is mounted on `path`, if it is a mount point.
     fn mounted_device(&self, path: &Path) -> Option<u64>;
 
-    fn systemctl(&self, verb: &str, units: &[&str]) -> Result<String>;
-
     fn established(&self, group: &str) -> Parts;
 
     fn is_mount_point(&self, path: &str) -> bool {
         self.mounted_device(Path::new(path)).is_some()
-    }
-
-    /// Returns the state of a unit, which is empty if systemd is not running.
-    fn active_state(&self, unit: &str) -> String {
-        let shown = self.systemctl("show -P ActiveState", &[unit]);
-        shown.unwrap_or_default().trim().to_owned()
     }
 
     fn boot_id(&self) -> String {
@@ -63,10 +55,6 @@ impl Host for LocalHost {
         let find = |path: &Path| self.mounts.iter().rfind(|entry| entry.target == path);
         let entry = find(path).or_else(|| find(&path.canonicalize().ok()?))?;
         Some(entry.device)
-    }
-
-    fn systemctl(&self, verb: &str, units: &[&str]) -> Result<String> {
-        systemctl::read(verb, units)
     }
 
     fn established(&self, group: &str) -> Parts {

@@ -37,7 +37,8 @@ pub fn import(from: &Path, root: &Path, to: &Path) -> Result {
         );
     }
     stage(&local_directory(from), root, to)?;
-    publish(root, to)
+    fs::rename(staging(root), to).writing(to)?;
+    sync(root)
 }
 
 /// Returns the directory that holds the local files of a state directory. After a change of `DynamicUser=`, they stay
@@ -58,7 +59,7 @@ fn staging(root: &Path) -> PathBuf {
 }
 
 /// Makes a durable copy of `from` under a temporary name, and creates the parents of `to`.
-pub fn stage(from: &Path, root: &Path, to: &Path) -> Result {
+fn stage(from: &Path, root: &Path, to: &Path) -> Result {
     let staging = staging(root);
     let clear =
         || files::if_exists(fs::remove_dir_all(&staging)).cannot(Exit::IoErr, "remove", &staging);
@@ -76,12 +77,6 @@ pub fn stage(from: &Path, root: &Path, to: &Path) -> Result {
     } else {
         create_directory(&staging, 0o755).writing(&staging)?;
     }
-    sync(root)
-}
-
-/// Gives the staged copy its name.
-pub fn publish(root: &Path, to: &Path) -> Result {
-    fs::rename(staging(root), to).writing(to)?;
     sync(root)
 }
 

@@ -7,9 +7,7 @@
 //! |---|---|
 //! | `check SPEC ACTION` | Refuses a switch that would hide data or give it another owner |
 //! | `admit` | Runs the same check at boot, or after a switch that has skipped it |
-//! | `supersede` | Without `defaults`, records that the local directories are not to be imported |
-//! | `prepare` | Without `defaults`, creates missing directories on the mounted volume from the local ones |
-//! | `start` | With `defaults`, checks and records the layout and the [`Manifest`] before a service starts |
+//! | `start` | Checks and records the layout and the [`Manifest`] before a service starts |
 //! | `check-locations` | Refuses a switch that would start a service without the data that it has on a volume |
 //! | `verify-locations SPEC GROUP` | Does the same for one group, before it starts |
 //! | `record-locations` | Records which volume stores each directory |
@@ -23,9 +21,7 @@ mod layout;
 mod links;
 mod locations;
 mod manifest;
-mod prepare;
 mod spec;
-mod superseded;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -56,8 +52,6 @@ pub fn run(arguments: &[String]) -> Result<Exit> {
     let refusals = match (*action, rest) {
         ("check", [switch]) => check::before_switch(&Spec::read(file)?, host, switch)?,
         ("admit", []) => check::admit(&Spec::read(file)?, host)?,
-        ("supersede", []) => prepare::supersede(&Spec::read(file)?, host).map(|()| Vec::new())?,
-        ("prepare", []) => prepare::prepare(&Spec::read(file)?, host)?,
         ("start", []) => manifest::before_start(&Spec::read(file)?, host)?,
         ("check-locations", []) => locations::check(&Plan::read(file)?, host)?,
         ("verify-locations", [group]) => locations::verify(&Plan::read(file)?, host, group)?,
@@ -74,7 +68,5 @@ pub fn run(arguments: &[String]) -> Result<Exit> {
 
 /// Deletes the records which say that the data of `directories` is on a volume.
 pub fn forget_locations(directories: &[String]) -> Result {
-    let host = &LocalHost::read()?;
-    locations::forget(host, directories)?;
-    superseded::forget(host, directories)
+    locations::forget(&LocalHost::read()?, directories)
 }

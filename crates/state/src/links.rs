@@ -44,7 +44,7 @@ pub fn check(spec: &Spec, directory: &Path, depth: Depth) -> Result<Refusals> {
     searched.reading(directory)?;
 
     let mut trees = spec.link_targets.clone();
-    trees.extend(spec.directories.iter().flat_map(|it| spec.names_of(it)));
+    trees.extend(spec.directories.iter().flat_map(|it| tree::with_alias(it)));
     trees.extend(spec.directories.iter().map(|it| without_private(it)));
     destinations.retain(|destination| !trees.iter().any(|tree| covers(tree, destination)));
 

@@ -7,13 +7,14 @@ pub use records::{Records, forget};
 
 use crate::Refusals;
 use crate::host::Host;
+use crate::tree::without_private;
 use hotspare_config::Config;
 use hotspare_daemon::shell_quote;
 use hotspare_os::{atomic_file, files, paths, prelude::*};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use table::{Entry, Location, Table};
+use table::{Entry, Location, Table, is_within};
 
 const MOVE_THE_DATA: &str =
     "move the data as \"Move state to other storage\" in the manual describes.";
@@ -29,8 +30,6 @@ pub struct Plan {
     pub directories: BTreeMap<String, Vec<String>>,
     /// The services that this node may start.
     pub enabled: Vec<String>,
-    /// The derived directories of the groups without `importFrom`.
-    pub without_import: Vec<String>,
     /// The modules and services with state in this node's groups.
     pub local_names: Vec<String>,
     /// `GROUP:NAME` for each module and service of a group with storage.
@@ -61,11 +60,11 @@ impl Plan {
 pub fn check(plan: &Plan, host: &dyn Host) -> Result<Refusals> {
     let config = hotspare_config::load(&plan.configuration)?;
     let active = hotspare_config::load(&host.path(paths::CONFIG)).ok();
-    // Earlier releases kept no records, so the first ones come from the active configuration.
+    // A node has no records while it uses `configFile`, for example. The first ones come from the active configuration.
     if let Some(active) = &active
         && !Records::directory(host).is_dir()
     {
-        records::seed(host, &Table::of(active, &plan.host, false))?;
+        records::seed(host, &Table::of(active, &plan.host))?;
     }
     let comparison = Comparison::new(plan, host, &config);
     let mut refusals = active.map_or_else(Vec::new, |active| comparison.check_raw_volumes(&active));
@@ -139,9 +138,9 @@ struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     fn new(plan: &'a Plan, host: &dyn Host, config: &Config) -> Comparison<'a> {
-        let mut records = Records::read(host, true);
+        let mut records = Records::read(host);
         records.rename_disks(&table::devices(config, &plan.host));
-        let current = Table::of(config, &plan.host, true);
+        let current = Table::of(config, &plan.host);
         Comparison {
             plan,
             current,
@@ -165,7 +164,7 @@ impl<'a> Comparison<'a> {
         let before = self.records.stored.locate(path)?.location;
         let stays = self
             .location(path)
-            .is_some_and(|after| self.current.is_same(&before, &after));
+            .is_some_and(|after| before.is_same(&after));
         (!stays).then_some(before)
     }
 
@@ -186,9 +185,7 @@ impl<'a> Comparison<'a> {
 
     fn refuse_move(&self, path: &str, before: &Location, consequence: &str) -> Failure {
         let stored = &self.records.stored;
-        let files = stored
-            .entries()
-            .filter(|it| stored.is_within(path, &it.path));
+        let files = stored.entries().filter(|it| is_within(path, &it.path));
         let files =
             Vec::from_iter(files.map(|it| shell_quote(self.records.file(&it.path).display())));
         failure!(
@@ -203,12 +200,11 @@ impl<'a> Comparison<'a> {
     /// Checks `trees`, and the recorded directories within them.
     fn check_trees(&self, trees: &[String]) -> Refusals {
         let recorded = self.records.stored.entries().map(|it| &it.path);
-        let recorded =
-            recorded.filter(|path| trees.iter().any(|tree| self.current.is_within(path, tree)));
+        let recorded = recorded.filter(|path| trees.iter().any(|tree| is_within(path, tree)));
         let paths = BTreeMap::from_iter(
             recorded
                 .chain(trees)
-                .map(|path| (self.current.key(path), path)),
+                .map(|path| (without_private(path), path)),
         );
         let check = |path: &String| {
             let before = self.moved_from(path)?;
@@ -223,7 +219,7 @@ impl<'a> Comparison<'a> {
     fn check_former_directories(&self, enabled: &[String]) -> Refusals {
         let check = |entry: &Entry| {
             let mut directories = self.plan.directories.keys();
-            if directories.any(|tree| self.current.is_within(&entry.path, tree)) {
+            if directories.any(|tree| is_within(&entry.path, tree)) {
                 return None;
             }
             let mut units = entry.units.iter();
@@ -243,10 +239,7 @@ impl<'a> Comparison<'a> {
         let directories = self.plan.directories.iter();
         let used = directories.filter(|(_, units)| units.iter().any(|it| it == unit));
         let used = Vec::from_iter(used.map(|(path, _)| self.location(path)));
-        let only_mount_point_changed = used
-            .iter()
-            .flatten()
-            .any(|it| self.current.is_same(it, &former.location));
+        let only_mount_point_changed = used.iter().flatten().any(|it| it.is_same(&former.location));
         let keeps_disk = used.is_empty()
             || used
                 .iter()
@@ -258,7 +251,7 @@ impl<'a> Comparison<'a> {
     /// Refuses the default mount point that `modules` gives to a volume, if a guest or an iSCSI target may be using its
     /// block device.
     fn check_raw_volumes(&self, active: &Config) -> Refusals {
-        let previous = Table::of(active, &self.plan.host, false);
+        let previous = Table::of(active, &self.plan.host);
         let is_raw = |disk: &String| {
             let mount = self.current.get(&format!("/srv/hotspare/{disk}"));
             let mut earlier = previous.entries().chain(self.records.stored.entries());

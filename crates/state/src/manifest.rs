@@ -97,7 +97,7 @@ pub fn before_start(spec: &Spec, host: &dyn Host) -> Result<Refusals> {
     let stored = stored.unwrap_or_default();
 
     let mut refusals = accounts::check(spec, host)?;
-    refusals.extend(layout::check(spec, &[]));
+    refusals.extend(layout::check(spec, host));
     refusals.extend(behind(spec, host, &stored).map(|reason| {
         failure!(
             No,
@@ -113,13 +113,7 @@ pub fn before_start(spec: &Spec, host: &dyn Host) -> Result<Refusals> {
     if !spec.is_root_data {
         update(spec, host, &stored)?;
     }
-    let missing = layout::missing(spec);
-    if missing.len() < spec.directories.len() {
-        layout::save_file(spec, "mount", &[&spec.root]);
-    }
-    if !spec.layout.is_empty() {
-        layout::save(spec, &missing);
-    }
+    layout::save(spec);
     Ok(refusals)
 }
 

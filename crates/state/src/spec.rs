@@ -17,7 +17,6 @@ pub struct Spec {
     pub(crate) file: String,
     pub(crate) group: String,
     pub(crate) host: String,
-    pub(crate) converges: bool,
     pub(crate) import_from: Option<String>,
     /// The name of the state volume, or an empty string.
     pub(crate) volume: String,
@@ -27,6 +26,8 @@ pub struct Spec {
     pub(crate) explicit_mounts: Vec<String>,
     /// The derived directories. Each is stored at its own path below `root`.
     pub(crate) directories: Vec<String>,
+    /// The directories on the state volume that the user has bound elsewhere.
+    pub(crate) bind_sources: Vec<String>,
     /// All state directories, including nested ones such as that of PostgreSQL's major version.
     pub(crate) layout: Vec<String>,
     pub(crate) state_version: String,
@@ -80,14 +81,6 @@ impl Spec {
         format!("services.hotspare.groups.{}", self.group)
     }
 
-    pub(crate) fn target(&self) -> String {
-        format!("nixos-modules-{}.target", self.group)
-    }
-
-    pub(crate) fn prepare_unit(&self) -> String {
-        format!("hotspare-state-{}.service", self.group)
-    }
-
     pub(crate) fn imports_from_here(&self) -> bool {
         self.import_from.as_ref() == Some(&self.host)
     }
@@ -96,22 +89,13 @@ impl Spec {
         self.import_from.is_some() && !self.imports_from_here()
     }
 
-    /// Returns the paths that `directory` can have. Only a group that converges follows a change of `DynamicUser=`.
-    pub(crate) fn names_of(&self, directory: &str) -> Vec<String> {
-        if self.converges {
-            with_alias(directory)
-        } else {
-            vec![directory.to_owned()]
-        }
-    }
-
     /// Returns where the volume stores a derived directory.
     pub(crate) fn on_volume(&self, directory: &str) -> PathBuf {
         format!("{}{directory}", self.root.trim_end_matches('/')).into()
     }
 
     pub(crate) fn is_on_volume(&self, directory: &str) -> bool {
-        let names = self.names_of(directory);
+        let names = with_alias(directory);
         names.iter().any(|name| self.on_volume(name).exists())
     }
 

@@ -1,16 +1,15 @@
 //! Runs the actions on temporary directories.
 
 mod check;
-mod converge;
+mod import;
+mod layout;
 mod locations;
 mod manifest;
-mod prepare;
 
 use crate::host::Host;
 use crate::{Refusals, Spec};
 use hotspare_config::parts::Parts;
 use hotspare_os::{paths, prelude::*};
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,9 +21,6 @@ const OTHER_DEVICE: u64 = 2;
 struct Node {
     work: tempfile::TempDir,
     mounts: BTreeMap<PathBuf, u64>,
-    /// The units that are not inactive.
-    states: BTreeMap<String, String>,
-    jobs: RefCell<Vec<String>>,
     established: Parts,
 }
 
@@ -37,20 +33,6 @@ impl Host for Node {
         self.mounts.get(path).copied()
     }
 
-    fn systemctl(&self, verb: &str, units: &[&str]) -> Result<String> {
-        if verb.starts_with("show") {
-            return Ok(self
-                .states
-                .get(units[0])
-                .map_or("inactive", |it| it)
-                .to_owned());
-        }
-        self.jobs
-            .borrow_mut()
-            .push(format!("{verb} {}", units.join(" ")));
-        Ok(String::new())
-    }
-
     fn established(&self, _group: &str) -> Parts {
         self.established.clone()
     }
@@ -61,8 +43,6 @@ impl Node {
         let node = Node {
             work: tempfile::tempdir().unwrap(),
             mounts: BTreeMap::new(),
-            states: BTreeMap::new(),
-            jobs: RefCell::default(),
             established: Parts::new(),
         };
         node.mkdir("volume");
@@ -117,10 +97,6 @@ impl Node {
 
     fn mount(&mut self, name: &str, device: u64) {
         self.mounts.insert(self.at(name).into(), device);
-    }
-
-    fn set_state(&mut self, unit: &str, state: &str) {
-        self.states.insert(unit.into(), state.into());
     }
 
     fn boot(&self, id: &str) {
@@ -178,8 +154,6 @@ impl Node {
     fn run(&self, action: &str, spec: &Spec) -> String {
         text(match action {
             "admit" => crate::check::admit(spec, self),
-            "supersede" => crate::prepare::supersede(spec, self).map(|()| Vec::new()),
-            "prepare" => crate::prepare::prepare(spec, self),
             "start" => crate::manifest::before_start(spec, self),
             switch => crate::check::before_switch(spec, self, switch),
         })
@@ -214,7 +188,6 @@ fn strings(items: &[&str]) -> Vec<String> {
 fn cluster(groups: &str) -> String {
     let example = include_str!("../../../tests/nixos/golden/two-groups/etc/hotspare/cluster.kdl");
     let nodes = example.split("group ").next().unwrap();
-    let nodes = nodes.replace(locations::DEFAULTS, "");
     let text = format!("{nodes}group \"lock\" {{ candidates \"alpha\" \"beta\"; }}\n{groups}");
     hotspare_config::Config::parse("cluster.kdl", &text)
         .unwrap_or_else(|it| panic!("{}", it.render(false)));

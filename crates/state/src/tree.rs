@@ -140,12 +140,3 @@ fn has_same_content(copy: &Path, original: &Path) -> bool {
         && first.len() == second.len()
         && fs::read(copy).is_ok_and(|bytes| fs::read(original).is_ok_and(|it| it == bytes))
 }
-
-/// Removes the empty directories of a tree, without entering other file systems.
-pub fn remove_empty(directory: &Path) {
-    let device = |path: &Path| fs::symlink_metadata(path).ok().map(|it| it.dev());
-    files::list(directory)
-        .filter(|child| is_plain_directory(child) && device(child) == device(directory))
-        .for_each(|child| remove_empty(&child));
-    let _ = fs::remove_dir(directory);
-}

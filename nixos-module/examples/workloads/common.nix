@@ -2,7 +2,6 @@
 {
   services.hotspare = {
     enable = true;
-    defaults = "0.7";
     openFirewall = true;
     nodes.alpha = {
       key = "k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=";

@@ -2,7 +2,7 @@
 # lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
 # lab-nixpkgs: yes
 # lab-slow: yes
-from fixtures.nixos_steps import LONG_LEASE, WITHOUT_DEFAULTS, switch_command
+from fixtures.nixos_steps import LONG_LEASE, switch_command
 
 DATABASES = """{ config, lib, modulesPath, pkgs, ... }:
 let
@@ -26,7 +26,7 @@ GROUPS = ("postgresql", "mariadb", "valkey")
 
 testbed.store.use_real_databases()
 keys = testbed.generate_keys()
-first, added, plain = (testbed.store.build_documented_flake(keys, [LONG_LEASE, WITHOUT_DEFAULTS, DATABASES, module]) for module in ("{ }", ADDED, WITHOUT_HOTSPARE))
+first, added, plain = (testbed.store.build_documented_flake(keys, [LONG_LEASE, DATABASES, module]) for module in ("{ }", ADDED, WITHOUT_HOTSPARE))
 testbed.install(first)
 
 

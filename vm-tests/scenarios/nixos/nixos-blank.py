@@ -1,6 +1,7 @@
 # On NixOS, a blank disk becomes a new volume only when every other candidate has reported that it has no data.
 # lab-slow: yes
-from fixtures.nixos_steps import LONG_LEASE, WITHOUT_DEFAULTS, switch_command, wait_until_healthy
+from fixtures.convergence import notices, wait_for, wait_until_settled
+from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
 
 DISK = "/var/lib/data.img"
 SIZE = 16 << 20
@@ -9,7 +10,7 @@ MORE = '{ services.hotspare.groups.default.volumes.more = { backing = "/var/lib/
 nodes = (witness, alpha, beta)
 
 keys = testbed.generate_keys()
-systems, extended = (testbed.store.build_documented_flake(keys, [LONG_LEASE, WITHOUT_DEFAULTS, VOLUME, module]) for module in ("{ }", MORE))
+systems, extended = (testbed.store.build_documented_flake(keys, [LONG_LEASE, VOLUME, module]) for module in ("{ }", MORE))
 testbed.install(systems)
 for name in ("alpha", "beta"):
     disk = testbed.machines[name].root / DISK.lstrip("/")
@@ -17,10 +18,10 @@ for name in ("alpha", "beta"):
     disk.write_bytes(bytes(SIZE))
 
 
-def assert_alpha_waits():
-    alpha.wait_until_succeeds("systemctl show -P StatusText hotspare-create-data | grep 'waiting for beta'")
+def assert_alpha_waits(reason):
+    wait_for(reason, lambda: any(reason in text for text in notices(alpha)), alpha, timeout=60)
     alpha.succeed(f"sleep 3; cmp -n {SIZE} {DISK} /dev/zero")
-    alpha.log(alpha.fail("hotspare status"))
+    alpha.fail("hotspare status")
 
 
 with subtest("the first candidate waits for the second, but its boot and its switch do not"):
@@ -28,58 +29,44 @@ with subtest("the first candidate waits for the second, but its boot and its swi
     alpha.start()
     alpha.wait_for_unit("multi-user.target")
     alpha.succeed(switch_command(systems["alpha"]))
-    assert_alpha_waits()
+    assert_alpha_waits("waits for beta")
 
 with subtest("a first deployment needs no command"):
     beta.start()
     wait_until_healthy(alpha)
+    wait_until_settled(alpha, beta)
 
 with subtest("a reinstalled first candidate creates nothing, although the voters have lost the in-sync set"):
     for node in nodes:
         node.succeed("systemctl stop hotspare-arbiter; rm -r /var/lib/hotspare-arbiter/*")
     alpha.wait_until_succeeds("(hotspare status || true) | grep suspended")
-    alpha.succeed(f"systemctl stop hotspare-replicate@data; rm -r {DISK} /var/lib/hotspare-replicate/*; truncate -s {SIZE} {DISK}")
+    alpha.succeed(f"systemctl stop hotspare-replicate@data; rm -r {DISK} /var/lib/hotspare-{replicate,gate}/*; truncate -s {SIZE} {DISK}")
     for node in nodes:
         node.crash()
     for node in nodes:
         node.start()
     beta.wait_until_succeeds("hotspare-replicate status data --json | grep -E '\"whole\": ?true'")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
-    assert_alpha_waits()
+    assert_alpha_waits("beta has the data")
 
 with subtest("a stopped replica does not count as blank"):
     beta.succeed("systemctl stop hotspare-replicate@data")
-    assert_alpha_waits()
+    assert_alpha_waits("beta has the data")
 
 with subtest("it resyncs once an operator has chosen the other replica"):
     beta.succeed("hotspare volume create data --first --again; systemctl start hotspare-replicate@data")
     wait_until_healthy(beta)
-    alpha.succeed("journalctl -u hotspare-create-data | grep 'ignoring --first'")
+    wait_until_settled(beta, alpha)
 
-with subtest("a second volume is refused while both candidates are in sync"):
+with subtest("a second volume joins the running group, and the standby takes over with its data"):
     for node in (alpha, beta):
         node.succeed(f"truncate -s {SIZE} /var/lib/more.img")
-        t.assertIn("unless only alpha is in sync", node.fail(switch_command(extended[node.name])))
-
-with subtest("the documented steps add it"):
-    alpha.succeed("echo from-alpha | dd of=/var/lib/more.img conv=notrunc,fsync")
-    beta.succeed("hotspare switchover", timeout=30)
-    wait_until_healthy(alpha, timeout=30)
-    beta.succeed("systemctl stop hotspare-replicate@data")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync  *alpha$'", timeout=20)
-    for node in (witness, alpha):
-        node.succeed(switch_command(extended[node.name]), timeout=40)
-    alpha.require_unit_state("hotspare-create-more.service")
-
-with subtest("the group restarts with both volumes"):
-    alpha.succeed("systemctl start cluster-standby.target", timeout=20)
-    alpha.wait_for_unit("hotspare-volume@more.service", timeout=30)
-    alpha.wait_for_unit("cluster-up.service", timeout=20)
-
-with subtest("the standby copies the new volume and can take over"):
-    beta.succeed(switch_command(extended["beta"]), timeout=40)
-    wait_until_healthy(alpha, timeout=30)
-    alpha.crash()
-    beta.wait_for_unit("cluster-up.service", timeout=30)
-    beta.require_unit_state("hotspare-volume@more.service")
-    t.assertEqual(beta.succeed("head -n 1 /var/lib/more.img"), "from-alpha\n")
+    beta.succeed("echo from-beta | dd of=/var/lib/more.img conv=notrunc,fsync")
+    for node in nodes:
+        node.succeed(switch_command(extended[node.name]), timeout=90)
+    beta.wait_for_unit("hotspare-volume@more.service", timeout=60)
+    wait_until_settled(beta, alpha, timeout=60)
+    beta.crash()
+    alpha.wait_for_unit("cluster-up.service", timeout=30)
+    alpha.require_unit_state("hotspare-volume@more.service")
+    t.assertEqual(alpha.succeed("head -n 1 /var/lib/more.img"), "from-beta\n")

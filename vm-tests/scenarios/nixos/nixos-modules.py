@@ -2,7 +2,8 @@
 # lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
 # lab-slow: yes
 from data_site import FILES
-from fixtures.nixos_steps import LONG_LEASE, WITHOUT_DEFAULTS, switch_command, switch_without_failover, wait_until_healthy
+from fixtures.convergence import wait_until_settled
+from fixtures.nixos_steps import LONG_LEASE, switch_command, switch_without_failover
 from machines.nixos_store import REPO
 
 GROUP = """{ config, lib, ... }: {
@@ -19,15 +20,14 @@ CHANGED_SETUP = """{
   services.notes = { enable = true; settings.theme = "dark"; };
   users.users.guest = { isSystemUser = true; uid = 2000; group = "notes"; home = "/var/lib/notes/guest"; createHome = true; };
 }"""
-MORE_STATE = '{ services.hotspare.groups.default = { state.notes = [ "/srv/uploads" ]; importFrom = "alpha"; }; }'
+MORE_STATE = '{ services.hotspare.groups.default = { state.notes = [ "/srv/uploads" ]; }; }'
 WITHOUT_MODULES = "{ lib, ... }: { services.hotspare.groups.default.modules = lib.mkForce [ ]; }"
-RECORDS = "/var/lib/hotspare-gate/superseded"
 
 keys = testbed.generate_keys()
 (testbed.store.work / "flake").mkdir()
 (testbed.store.work / "flake/notes.nix").write_text((REPO / "tests/nixos/notes.nix").read_text())
 plain, undecided, first, changed, grown, emptied = (
-    testbed.store.build_documented_flake(keys, [LONG_LEASE, WITHOUT_DEFAULTS, GROUP, module])
+    testbed.store.build_documented_flake(keys, [LONG_LEASE, GROUP, module])
     for module in (WITHOUT_HOTSPARE, "{ }", IMPORT, CHANGED_SETUP, MORE_STATE, WITHOUT_MODULES)
 )
 testbed.install(plain)
@@ -60,10 +60,9 @@ with subtest("both candidates run the service on local data"):
         query(node, f"create table t as select '{node.name}' as n")
         assert_serves(node, [node.name])
 
-with subtest("a switch that would hide the data or change its owner is refused, and the advice works"):
+with subtest("a switch that would change the data's owner is refused, and the advice works"):
     for node in (alpha, beta):
         refusal = node.fail(switch_command(undecided[node.name]))
-        t.assertIn(f'importFrom = "{node.name}";', refusal)
         t.assertIn(f"users.users.notes.uid = {int(node.succeed('id -u notes'))};", refusal)
         commands = [line.split("and run: ")[1] for line in refusal.splitlines() if "and run: " in line]
         node.succeed("systemctl stop notes", *(f"PATH=$PATH:/usr/sbin; {command}" for command in commands), "systemctl start notes")
@@ -71,14 +70,14 @@ with subtest("a switch that would hide the data or change its owner is refused, 
 with subtest("the group starts with alpha's data, and the witness needs no service"):
     for node in (witness, alpha, beta):
         node.succeed(switch_command(first[node.name]))
-    wait_until_healthy(alpha)
+    alpha.wait_until_succeeds("mountpoint /var/lib/postgresql")
+    wait_until_settled(alpha, beta, timeout=90)
     assert_serves(alpha, ["alpha"])
     query(alpha, "insert into t values ('replicated')")
     beta.wait_until_fails("systemctl is-active notes postgresql notes-index.timer")
     t.assertIn(alpha.succeed("cat /run/hotspare/digest"), witness.wait_until_succeeds("hotspare status --json"))
 
 with subtest("a switch that changes only the setup unit restarts the service on the primary alone"):
-    beta.succeed(f"cp -a {RECORDS}/default {RECORDS}/former")
     switch_without_failover(changed, alpha, witness, beta)
     alpha.require_unit_state("notes.service")
     for node in (beta, witness):
@@ -88,11 +87,10 @@ with subtest("that switch has added an account whose home is below a protected m
     beta.succeed("id guest")
     t.assertIn("not permitted", beta.fail("touch /var/lib/notes/guest/new"))
 
-with subtest("that switch has removed the records of a former group"):
-    t.assertEqual(beta.succeed(f"ls {RECORDS}").split(), ["default"])
-
-with subtest("the primary refuses a directory that it could not mount"):
-    t.assertIn("hotspare out", alpha.fail(switch_command(grown["alpha"])))
+with subtest("a further directory joins the running group"):
+    switch_without_failover(grown, alpha, witness, beta)
+    alpha.wait_until_succeeds("mountpoint /srv/uploads")
+    wait_until_settled(alpha, beta)
 
 with subtest("a service does not leave its group for the outdated local data"):
     t.assertIn("the data of /var/lib/notes is in /var/lib/notes on the volume data", beta.fail(switch_command(emptied["beta"])))

@@ -3,7 +3,7 @@
 import re
 
 from cluster import REPO
-from fixtures.nixos_steps import LONG_LEASE, WITHOUT_DEFAULTS, switch_command, wait_until_healthy
+from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
 
 KEY = "persist/node.key"
 OWN_FILE = """{ config, pkgs, ... }: {
@@ -24,7 +24,7 @@ keys = testbed.generate_keys(KEY)
 
 
 def build(*modules):
-    return testbed.store.build_documented_flake(keys, [LONG_LEASE, WITHOUT_DEFAULTS, OWN_FILE, *modules])
+    return testbed.store.build_documented_flake(keys, [LONG_LEASE, OWN_FILE, *modules])
 
 
 def missing_options():

@@ -173,14 +173,13 @@ impl Daemon {
                 volume,
                 born,
                 fit,
-                blank,
                 stalled,
             } => self.ask(&group, client, out, |run, _| {
                 let state = ReplicaState {
                     is_initial: born,
                     promotable: fit,
                 };
-                let input = run.replicas.attach(&volume, client, state, blank, stalled).ok_or_else(|| {
+                let input = run.replicas.attach(&volume, client, state, stalled).ok_or_else(|| {
                     invalid(format!(
                         "the group {group} has no volume \"{volume}\" in this node's configuration"
                     ))

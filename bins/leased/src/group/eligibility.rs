@@ -570,7 +570,7 @@ impl GroupDriver {
             stopping: self.is_handing_over().then(|| self.strays.stopping()),
             timers: self.timers.report(now),
             has_managed_data: self.replica_unit.has_managed_data()
-                || self.replicas.may_have_data(&self.config),
+                || !self.config.volumes.is_empty(),
             uids: self.eligibility.accounts.in_use.clone(),
             faulty_units,
             recovery,

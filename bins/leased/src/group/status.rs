@@ -202,11 +202,6 @@ impl GroupDriver {
             },
             holder: self.holder(status, me) == Some(id),
             serving: self.peers.get(id).map(|report| report.serving),
-            blank: !self.config.volumes.is_empty()
-                && self
-                    .peers
-                    .get(id)
-                    .is_some_and(|it| it.settings == config.settings && !it.has_managed_data),
             reasons: self.reasons_of(id, status, me),
             silent_ms: peer
                 .and_then(|peer| peer.silent_for)

@@ -25,7 +25,6 @@ pub fn follow(
         volume,
         born: false,
         fit: false,
-        blank: false,
         stalled: false,
     };
     loop {

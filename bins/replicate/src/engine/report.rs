@@ -45,7 +45,6 @@ impl Engine {
             volume: self.name.clone(),
             born,
             fit,
-            blank: self.volume.is_blank(),
             stalled: understands_stalls && self.volume.seeks_successor(),
         };
         if self.replica_state.as_ref() != Some(&report) {

@@ -134,9 +134,6 @@ pub struct CandidateSummary {
     pub evidence: Option<Evidence<String>>,
     /// Whether the primary role is up on another node; `None` without its report.
     pub serving: Option<bool>,
-    /// Another node with this configuration reports that none of its volumes has ever held data.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub blank: bool,
 }
 
 /// This node's role in a group.

@@ -1,11 +1,11 @@
 //! Stores the location of each directory in a file.
 //!
-//! In a group that converges, a directory is not on the volume until it is established. Its record is pending until
-//! then, in a subdirectory that earlier releases ignore, so that a rollback to any generation is free.
+//! A directory is not on the volume until it is established. Its record is pending until then, so that a rollback
+//! is free.
 
-use super::table::{Entry, Location, Part, Table};
+use super::table::{Entry, Location, Part, Table, is_within};
 use crate::host::Host;
-use crate::tree::{self, record_name};
+use crate::tree::{self, record_name, without_private};
 use hotspare_os::{atomic_file, files, prelude::*};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -27,11 +27,11 @@ impl Records {
     }
 
     /// Reads the records, and makes those permanent that have been established since they were written.
-    pub fn read(host: &dyn Host, converges: bool) -> Records {
+    pub fn read(host: &dyn Host) -> Records {
         let mut records = Records {
             directory: Records::directory(host),
-            stored: Table::new(converges),
-            pending: Table::new(converges),
+            stored: Table::default(),
+            pending: Table::default(),
         };
         for (_, entry) in read_entries(&records.directory) {
             records.stored.insert(entry);
@@ -63,11 +63,12 @@ impl Records {
 
     /// Returns the subdirectories of `directory` that a volume stores at their own paths.
     pub fn derived_below(&self, directory: &str) -> Vec<String> {
-        let table = &self.stored;
-        let entries = table
+        let entries = self
+            .stored
             .entries()
-            .filter(|it| table.is_within(&it.path, directory));
-        let derived = entries.filter(|it| table.key(&it.location.path) == table.key(&it.path));
+            .filter(|it| is_within(&it.path, directory));
+        let derived =
+            entries.filter(|it| without_private(&it.location.path) == without_private(&it.path));
         derived.map(|it| it.path.clone()).collect()
     }
 
@@ -110,18 +111,17 @@ pub(super) fn seed(host: &dyn Host, table: &Table) -> Result {
     let fresh = directory.with_added_extension("new");
     atomic_file::create_directory(&fresh).writing(&fresh)?;
     for entry in table.entries() {
-        write_entry(host, &fresh, entry, false)?;
+        write_entry(host, &fresh, entry, true)?;
     }
     fs::rename(fresh, &directory).writing(&directory)
 }
 
 /// Removes the records within `trees`.
 pub fn forget(host: &dyn Host, trees: &[String]) -> Result {
-    let table = Table::new(true);
     let records = Records::directory(host);
     for directory in [records.join(PENDING), records] {
         for (file, entry) in read_entries(&directory) {
-            if trees.iter().any(|tree| table.is_within(&entry.path, tree)) {
+            if trees.iter().any(|tree| is_within(&entry.path, tree)) {
                 remove(&file)?;
             }
         }

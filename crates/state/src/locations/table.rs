@@ -37,6 +37,10 @@ impl Location {
         }
     }
 
+    pub fn is_same(&self, other: &Location) -> bool {
+        self.disk == other.disk && without_private(&self.path) == without_private(&other.path)
+    }
+
     pub fn describe(&self) -> String {
         let path = if self.path.is_empty() {
             "/"
@@ -53,7 +57,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// The part of a converging group that provides a directory.
+/// The part of a group that provides a directory.
 #[derive(Clone, Debug)]
 pub struct Part {
     pub group: String,
@@ -61,6 +65,11 @@ pub struct Part {
 }
 
 impl Part {
+    fn new(group: &Group, name: String) -> Part {
+        let group = group.name.clone();
+        Part { group, name }
+    }
+
     pub fn is_established(&self, host: &dyn Host) -> bool {
         host.established(&self.group).contains(&self.name)
     }
@@ -79,24 +88,16 @@ pub struct Entry {
     pub part: Option<Part>,
 }
 
+/// The entries by path. /var/lib/NAME and /var/lib/private/NAME are one directory.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     entries: BTreeMap<String, Entry>,
-    /// /var/lib/NAME and /var/lib/private/NAME are one directory.
-    merges_private: bool,
 }
 
 impl Table {
-    pub fn new(merges_private: bool) -> Table {
-        Table {
-            merges_private,
-            ..Table::default()
-        }
-    }
-
     /// Returns the mounts that `config` gives to `node`.
-    pub fn of(config: &Config, node: &str, merges_private: bool) -> Table {
-        let mut table = Table::new(merges_private);
+    pub fn of(config: &Config, node: &str) -> Table {
+        let mut table = Table::default();
         for group in config.groups_of(node) {
             table.insert_file_systems(group, node);
             for bind in group.binds() {
@@ -105,7 +106,7 @@ impl Table {
                 };
                 table.insert(Entry {
                     path: normalize(&bind.mount.mount_point),
-                    part: part(group, bind.part()),
+                    part: Some(Part::new(group, bind.part())),
                     ..source
                 });
             }
@@ -136,12 +137,17 @@ impl Table {
                     mount,
                     volume.name.clone(),
                     device,
-                    part(group, volume.part()),
+                    Some(Part::new(group, volume.part())),
                 );
             }
             for logical in &volume.stack.logical_volumes {
                 let disk = format!("{}/{}", volume.name, logical.name);
-                insert(&logical.mount, disk, device, part(group, volume.part()));
+                insert(
+                    &logical.mount,
+                    disk,
+                    device,
+                    Some(Part::new(group, volume.part())),
+                );
             }
         }
         for disk in &group.shared {
@@ -151,29 +157,12 @@ impl Table {
         }
     }
 
-    /// Returns the form in which paths are compared.
-    pub fn key(&self, path: &str) -> String {
-        if self.merges_private {
-            without_private(path)
-        } else {
-            path.to_owned()
-        }
-    }
-
-    pub fn is_within(&self, path: &str, tree: &str) -> bool {
-        tree::is_within(&self.key(path), &self.key(tree))
-    }
-
-    pub fn is_same(&self, first: &Location, second: &Location) -> bool {
-        first.disk == second.disk && self.key(&first.path) == self.key(&second.path)
-    }
-
     pub fn insert(&mut self, entry: Entry) {
-        self.entries.insert(self.key(&entry.path), entry);
+        self.entries.insert(without_private(&entry.path), entry);
     }
 
     pub fn get(&self, path: &str) -> Option<&Entry> {
-        self.entries.get(&self.key(path))
+        self.entries.get(&without_private(path))
     }
 
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
@@ -186,7 +175,7 @@ impl Table {
 
     /// Returns an entry for `path`, unless it is on the local disk.
     pub fn locate(&self, path: &str) -> Option<Entry> {
-        let key = self.key(path);
+        let key = without_private(path);
         let mut prefixes = Path::new(&key).ancestors().filter_map(Path::to_str);
         let (prefix, entry) = prefixes.find_map(|prefix| self.entries.get_key_value(prefix))?;
         // The rest keeps the name that the caller uses.
@@ -200,11 +189,8 @@ impl Table {
     }
 }
 
-fn part(group: &Group, name: String) -> Option<Part> {
-    Some(Part {
-        group: group.name.clone(),
-        name,
-    })
+pub fn is_within(path: &str, tree: &str) -> bool {
+    tree::is_within(&without_private(path), &without_private(tree))
 }
 
 fn normalize(path: &str) -> String {

@@ -1,10 +1,10 @@
-//! The checks before a switch and at boot, without `defaults`.
+//! The checks before a switch and at boot.
 
 use super::*;
 use std::os::unix::fs::MetadataExt;
 
 #[test]
-fn a_boot_hides_no_data_unless_import_from_decides_or_the_switch_has_passed() {
+fn a_boot_hides_no_data_unless_the_switch_has_passed() {
     let node = Node::new();
     let other = Spec {
         file: "other".into(),
@@ -12,16 +12,15 @@ fn a_boot_hides_no_data_unless_import_from_decides_or_the_switch_has_passed() {
     };
     node.accepts("switch", &other);
     for action in ["switch", "admit"] {
-        node.refuses(action, &node.spec("old"), "would hide");
-        node.refuses(action, &node.spec("old"), "--act unprotect");
+        node.refuses(action, &node.explicit("old"), "would hide");
     }
-    node.accepts("admit", &node.importing("old", "beta"));
+    node.refuses("switch", &node.explicit("old"), "--act unprotect");
     for action in ["boot", "dry-activate"] {
         node.accepts(action, &node.spec("new"));
-        node.refuses("admit", &node.spec("old"), "stays offline");
+        node.refuses("admit", &node.explicit("old"), "stays offline");
     }
     node.accepts("switch", &node.spec("new"));
-    node.accepts("admit", &node.spec("old"));
+    node.accepts("admit", &node.explicit("old"));
 }
 
 #[test]
@@ -56,7 +55,7 @@ fn the_copies_of_tmpfiles_rules_are_not_data_until_they_change() {
     };
     let spec = Spec {
         tmpfiles_copies: vec![copy("acl"), copy("upload")],
-        ..node.spec("installed")
+        ..node.explicit("installed")
     };
     for action in ["boot", "admit"] {
         node.accepts(action, &spec);
@@ -138,43 +137,11 @@ fn the_files_of_a_disabled_service_keep_their_owner() {
 }
 
 #[test]
-fn a_primary_does_not_take_another_file_system_for_a_new_mount() {
-    let mut node = Node::new();
-    node.mount("old", OTHER_DEVICE);
-    node.set_state("nixos-modules-default.target", "active");
-    node.refuses("switch", &node.spec("old"), "another file system");
-    node.refuses("switch", &node.explicit("old"), "already a mount point");
-    node.activate(&node.group_with(&["old"]));
-    node.accepts("switch", &node.spec("old"));
-    node.accepts("switch", &node.explicit("old"));
-}
-
-#[test]
 fn a_configuration_of_a_later_release_still_names_its_mounts() {
     let node = Node::new();
     let text = format!("future\n{}", mount(&node.at("old")));
     node.write("host/etc/hotspare/cluster.kdl", &text);
     node.accepts("switch", &node.explicit("old"));
-}
-
-#[test]
-fn a_primary_whose_services_are_still_starting_counts_as_running() {
-    let mut node = Node::new();
-    node.mount("old", VOLUME_DEVICE);
-    node.activate(&node.group_with(&["old"]));
-    node.refuses("switch", &node.spec("old"), "another file system");
-    node.accepts("switch", &node.spec("new"));
-    node.set_state("hotspare-state-default.service", "activating");
-    node.accepts("switch", &node.spec("old"));
-    node.refuses("switch", &node.spec("new"), "hotspare out");
-    node.accepts("boot", &node.spec("new"));
-
-    node.accepts("supersede", &node.spec("old"));
-    let emptied = Spec {
-        directories: Vec::new(),
-        ..node.spec("old")
-    };
-    node.refuses("switch", &emptied, "cannot add or remove");
 }
 
 #[test]
@@ -197,9 +164,7 @@ fn a_link_that_leads_out_of_the_state_is_not_imported() {
     let mut spec = node.importing("old", "alpha");
     node.link("old/inside", "file");
     node.link("old/media", "../disk");
-    for action in ["boot", "prepare"] {
-        node.refuses(action, &spec, &format!("leads to {},", node.at("disk")));
-    }
+    node.refuses("boot", &spec, &format!("leads to {},", node.at("disk")));
     node.accepts("boot", &node.importing("old", "beta"));
     spec.link_targets = vec![node.at("disk"), "/run".into()];
     node.accepts("boot", &spec);
@@ -213,7 +178,7 @@ fn a_link_that_leads_out_of_the_state_is_not_imported() {
     ] {
         node.remove("old/media");
         node.link("old/media", target);
-        node.refuses("prepare", &spec, &format!("leads to {destination},"));
+        node.refuses("boot", &spec, &format!("leads to {destination},"));
     }
 }
 
@@ -231,9 +196,7 @@ fn a_boot_checks_the_destination_of_a_link_without_accessing_it() {
     );
     spec.link_targets = vec![node.at("nas")];
     node.accepts("admit", &spec);
-    for action in ["boot", "prepare"] {
-        node.refuses(action, &spec, &format!("leads to {},", node.at("disk")));
-    }
+    node.refuses("boot", &spec, &format!("leads to {},", node.at("disk")));
 }
 
 #[test]
@@ -248,20 +211,9 @@ fn a_link_to_the_root_of_a_container_counts_but_not_one_inside_it() {
         node.link(&format!("var/lib/{root}/data"), "/srv/inside");
     }
     node.link("var/lib/machines/wiki", "/srv/wiki");
-    let refusal = node.run("boot", &node.spec("var/lib"));
+    let refusal = node.run("boot", &node.importing("var/lib", "alpha"));
     assert_contains(&refusal, "leads to /srv/wiki,");
     assert!(!refusal.contains("inside"), "{refusal}");
-}
-
-#[test]
-fn local_data_counts_again_after_a_rollback_to_a_release_that_keeps_the_records() {
-    let node = Node::new();
-    let spec = node.spec("old");
-    node.accepts("supersede", &spec);
-    node.activate(&node.group_with(&["old"]));
-    node.accepts("boot", &spec);
-    node.activate("");
-    node.refuses("boot", &spec, "move this directory away");
 }
 
 #[test]
@@ -272,24 +224,4 @@ fn the_advice_for_a_linked_directory_does_not_rely_on_a_link_that_other_nodes_la
     assert_contains(&refusal, &format!("use {}", node.at("old")));
     assert!(!refusal.contains("exclude"), "{refusal}");
     node.refuses("boot", &node.spec("old/file"), "exclude");
-}
-
-#[test]
-fn a_directory_is_replaced_with_its_parent_only_if_nothing_has_to_be_imported() {
-    let node = Node::new();
-    let spec = node.spec("media");
-    node.write("media/films/original", "data");
-    node.accepts("supersede", &node.spec("media/films"));
-    node.activate(&node.group_with(&["media"]));
-    node.accepts("admit", &spec);
-    node.refuses("boot", &spec, "would hide");
-    node.activate(&node.group_with(&["media/films"]));
-    node.accepts("boot", &spec);
-    node.refuses(
-        "boot",
-        &node.importing("media", "beta"),
-        "already has its subdirectory",
-    );
-    node.write("media/song", "data");
-    node.refuses("boot", &spec, "already has its subdirectory");
 }

@@ -3,11 +3,19 @@
 use super::*;
 use crate::locations::{self, GroupPlan, Plan};
 
-pub const DEFAULTS: &str = "defaults \"0.7\"\n";
 const APP: &str = "/var/lib/app";
 const PRIVATE: &str = "/var/lib/private/app";
 
 impl Node {
+    /// Returns a node on which the storage of these tests is in effect at once.
+    fn with_established_storage() -> Node {
+        let established = ["volume old", "volume new", "bind /var/lib/app"];
+        Node {
+            established: established.map(String::from).into(),
+            ..Node::new()
+        }
+    }
+
     /// Returns the plan of a generation in which app.service uses `directories`.
     fn plan(&self, groups: &str, directories: &[&str]) -> Plan {
         let text = cluster(groups);
@@ -74,10 +82,6 @@ fn derived(volume: &str, directories: &[&str]) -> String {
     group(volume, &(mount(&root) + &String::from_iter(binds)))
 }
 
-fn converging(volume: &str, directories: &[&str]) -> String {
-    DEFAULTS.to_owned() + &derived(volume, directories)
-}
-
 fn logical(path: &str) -> String {
     format!("lvm \"vg\" {{ mount \"{path}\" type=\"ext4\" lv=\"app\"; }}\n")
 }
@@ -108,7 +112,7 @@ fn state_moves_to_no_other_storage_without_its_data() {
         derived("new", &[APP]),
     ];
     for before in &layouts {
-        let node = Node::new();
+        let node = Node::with_established_storage();
         node.switch(before, &[APP]);
         for after in layouts
             .iter()
@@ -124,14 +128,14 @@ fn state_moves_to_no_other_storage_without_its_data() {
 
 #[test]
 fn records_have_the_released_format() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     let file = "host/var/lib/hotspare-gate/locations/:var:lib:app";
     node.switch(&derived("old", &[APP]), &[APP]);
     assert_eq!(
         node.read(file),
         "/var/lib/app\nold:/var/lib/app\napp.service\n/dev/old-disk\n"
     );
-    // The first release wrote no device.
+    // A record can lack the device.
     node.write(file, "/var/lib/app\nold/logs:\n\n");
     assert_contains(
         &node.check("", &[APP]),
@@ -141,7 +145,7 @@ fn records_have_the_released_format() {
 
 #[test]
 fn a_move_is_refused_after_a_generation_without_the_service_and_after_a_skipped_check() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     node.switch(
         &group("old", &(mount("/srv/old") + &bind("/srv/old/files", APP))),
         &[APP],
@@ -165,7 +169,7 @@ fn a_move_is_refused_after_a_generation_without_the_service_and_after_a_skipped_
 
 #[test]
 fn a_mount_below_a_state_directory_counts() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     node.switch(&group("old", &mount("/var/lib/app/files")), &[APP]);
     assert_contains(
         &node.check(&derived("new", &[APP]), &[APP]),
@@ -175,7 +179,7 @@ fn a_mount_below_a_state_directory_counts() {
 
 #[test]
 fn a_mount_point_can_move_with_its_service_but_not_to_another_volume() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     let before = group("old", &mount("/srv/old"));
     node.switch(&before, &["/srv/old/app"]);
     let refusal = node.check(&(before.clone() + &derived("new", &[APP])), &[APP]);
@@ -192,7 +196,7 @@ fn a_mount_point_can_move_with_its_service_but_not_to_another_volume() {
 
 #[test]
 fn a_volume_can_be_renamed_if_it_keeps_its_backing_on_this_node() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     let with_backing = |name, device| {
         group(
             name,
@@ -211,7 +215,7 @@ fn a_volume_can_be_renamed_if_it_keeps_its_backing_on_this_node() {
 
 #[test]
 fn a_shared_disk_can_be_given_by_another_of_its_names() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     node.switch(&shared("/dev/null"), &[APP]);
     assert_eq!(node.check(&shared("/dev/../dev/null"), &[APP]), "");
     assert_contains(
@@ -222,7 +226,7 @@ fn a_shared_disk_can_be_given_by_another_of_its_names() {
 
 #[test]
 fn a_service_does_not_arrive_from_a_group_of_other_nodes_without_its_data() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     let elsewhere = node.plan(&group("old", &mount(APP)).replace("alpha", "beta"), &[]);
     locations::record(
         &Plan {
@@ -247,7 +251,7 @@ fn a_service_does_not_arrive_from_a_group_of_other_nodes_without_its_data() {
 }
 
 #[test]
-fn the_mounts_of_a_release_without_records_count() {
+fn the_mounts_of_a_node_without_records_count() {
     let before = group("old", &mount(APP));
     for active in [
         before.clone(),
@@ -268,7 +272,7 @@ fn the_mounts_of_a_release_without_records_count() {
 
 #[test]
 fn a_volume_that_was_a_block_device_does_not_get_the_default_mount_point() {
-    let node = Node::new();
+    let node = Node::with_established_storage();
     let raw = group("old", "");
     node.activate(&raw);
     let mounted = derived("old", &[]);
@@ -281,109 +285,52 @@ fn a_volume_that_was_a_block_device_does_not_get_the_default_mount_point() {
 }
 
 #[test]
-fn a_member_gets_another_directory_only_with_import_from_or_defaults() {
-    let node = Node::new();
-    node.write(
-        "host/run/systemd/generator/app.service.d/50-hotspare.conf",
-        "",
-    );
-    node.switch(&derived("old", &[APP]), &[APP]);
-    let both = [APP, "/srv/media"];
-    let plan = |groups: String| Plan {
-        without_import: strings(&both),
-        ..node.plan(&groups, &both)
-    };
-    let check = |plan: &Plan| text(locations::check(plan, &node));
-
-    let grown = plan(derived("old", &both));
-    assert_contains(&check(&grown), "cannot add /srv/media");
-    assert!(!check(&grown).contains(APP));
-    assert_eq!(check(&plan(converging("old", &both))), "");
-    let mut other = grown.clone();
-    other
-        .directories
-        .insert("/srv/media".into(), strings(&["new.service"]));
-    assert_eq!(check(&other), "");
-
-    let nested = [APP, "/srv/media/films"];
-    node.switch(&derived("old", &nested), &nested);
-    assert_eq!(check(&grown), "");
-}
-
-#[test]
 fn a_rollback_is_free_until_the_directory_is_established() {
     for (groups, part) in [
-        (converging("old", &[APP]), "bind /var/lib/app"),
-        (
-            DEFAULTS.to_owned() + &group("old", &mount(APP)),
-            "volume old",
-        ),
+        (derived("old", &[APP]), "bind /var/lib/app"),
+        (group("old", &mount(APP)), "volume old"),
     ] {
         let mut node = Node::new();
-        node.activate(&groups);
         node.switch(&groups, &[APP]);
-        for earlier in ["", DEFAULTS] {
-            assert_eq!(node.check(earlier, &[APP]), "");
-            assert_eq!(node.verify(earlier, &[]), "");
-        }
+        assert_eq!(node.check("", &[APP]), "");
+        assert_eq!(node.verify("", &[]), "");
         node.established.insert(part.into());
-        assert_contains(
-            &node.check(DEFAULTS, &[]),
-            "would start app.service without it",
-        );
+        assert_contains(&node.check("", &[]), "would start app.service without it");
 
         // Dormant data keeps its record, and can be used again.
-        node.disable(DEFAULTS);
+        node.disable("");
         node.established.clear();
-        assert_contains(
-            &node.check(DEFAULTS, &[]),
-            "would start app.service without it",
-        );
+        assert_contains(&node.check("", &[]), "would start app.service without it");
         node.switch(&groups, &[APP]);
         assert_contains(
-            &node.check(&converging("new", &[APP]), &[APP]),
+            &node.check(&derived("new", &[APP]), &[APP]),
             "on the volume old",
         );
 
         locations::forget(&node, &strings(&[PRIVATE])).unwrap();
-        node.switch(DEFAULTS, &[]);
+        node.switch("", &[]);
     }
 }
 
 #[test]
 fn a_rollback_drops_the_pending_record() {
     let mut node = Node::new();
-    node.switch(&converging("old", &[APP]), &[APP]);
-    node.switch(DEFAULTS, &[]);
+    node.switch(&derived("old", &[APP]), &[APP]);
+    node.switch("", &[]);
     node.established.insert("bind /var/lib/app".into());
-    node.switch(&converging("new", &[APP]), &[APP]);
+    node.switch(&derived("new", &[APP]), &[APP]);
 }
 
 #[test]
-fn records_from_before_defaults_count_at_once() {
-    let node = Node::new();
+fn a_record_follows_dynamic_user() {
+    let node = Node::with_established_storage();
     node.switch(&derived("old", &[APP]), &[APP]);
-    node.switch(&converging("old", &[APP]), &[APP]);
-    assert_contains(
-        &node.check(&converging("new", &[APP]), &[APP]),
-        "on the volume old",
-    );
-}
-
-#[test]
-fn only_a_converging_group_follows_dynamic_user() {
-    let node = Node::new();
-    node.switch(&derived("old", &[APP]), &[APP]);
-    assert_contains(
-        &node.check(&derived("old", &[PRIVATE]), &[PRIVATE]),
-        "without it",
-    );
     for (directory, other) in [(PRIVATE, APP), (APP, PRIVATE)] {
-        node.switch(&converging("old", &[directory]), &[directory]);
-        let moved = converging("new", &[other]);
+        node.switch(&derived("old", &[directory]), &[directory]);
+        let moved = derived("new", &[other]);
         assert_contains(&node.check(&moved, &[other]), "on the volume old");
     }
-    let moved = converging("new", &[PRIVATE]);
+    let moved = derived("new", &[PRIVATE]);
     follow_advice(&node.check(&moved, &[PRIVATE]));
     node.switch(&moved, &[PRIVATE]);
 }

@@ -19,7 +19,6 @@ impl Node {
         Spec {
             file: format!("/nix/store/{version}.json"),
             host: host.into(),
-            converges: true,
             versions: [("app".into(), version.into())].into(),
             ..self.spec("old")
         }

@@ -222,7 +222,6 @@ mod tests {
             reasons: None,
             evidence: None,
             serving: None,
-            blank: false,
         };
         let group = GroupStatus {
             summary: String::new(),

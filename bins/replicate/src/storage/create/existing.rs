@@ -102,7 +102,7 @@ pub fn query_record(cluster: &str, group: &Group) -> VoterRecord {
     }
 }
 
-pub fn query_group(group: &Group) -> Option<GroupStatus> {
+fn query_group(group: &Group) -> Option<GroupStatus> {
     let mut client = Client::leased().ok()?;
     client.set_timeout(Some(TIMEOUT)).ok()?;
     let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else {

@@ -1,29 +1,16 @@
-# Unit tests of the state units and the versions in a cluster that converges.
+# Unit tests of the versions that the module derives.
 { evaluate, lib }:
 let
   inherit (import ./fixtures.nix { inherit evaluate lib; })
     expect
-    group
-    on
-    plain
+    withGroup
     ;
 
-  converging =
-    changes: module:
-    on "alpha" (group // changes) {
-      imports = [ module ];
-      services.hotspare.defaults = "0.7";
-    };
   versionsOf =
     config:
     (builtins.fromJSON (
       builtins.unsafeDiscardStringContext config.environment.etc."hotspare/state/default.json".source.text
     )).versions;
-  stateUnitsOf =
-    config:
-    lib.filter (name: builtins.match "hotspare-(admit|mounts|state|supersede).*" name != null) (
-      lib.attrNames config.systemd.services
-    );
 
   inStore = name: "${builtins.storeDir}/${lib.concatStrings (builtins.genList (_: "0") 32)}-${name}";
   service = name: command: {
@@ -34,7 +21,7 @@ let
   };
   versionOfCommand =
     command:
-    (versionsOf (converging { modules = [ "shop.service" ]; } (service "shop" command)))."shop.service"
+    (versionsOf (withGroup { modules = [ "shop.service" ]; } (service "shop" command)))."shop.service"
       or null;
   packageOption = settings: lib.mkOption (settings // { type = lib.types.unspecified; });
   withPackage = package: {
@@ -44,33 +31,6 @@ let
   proxy.systemd.services.proxy.serviceConfig.ExecStart = "${inStore "proxy-1.2"}/bin/proxy";
 in
 {
-  "the state units depend on the defaults" =
-    expect
-      [
-        [
-          "hotspare-admit-default"
-          "hotspare-state-default"
-          "hotspare-supersede-default"
-        ]
-        [
-          "hotspare-admit-default"
-          "hotspare-mounts@default"
-          "hotspare-state-default"
-        ]
-      ]
-      (
-        map stateUnitsOf [
-          plain
-          (converging { } { })
-        ]
-      );
-  "only a cluster without defaults prepares its directories in a unit" =
-    expect [ ]
-      (converging { } { }).systemd.services.hotspare-state-default.requiredBy;
-  "a cluster that converges can remove its last module" = expect false (
-    (converging { } { }).system.preSwitchChecks ? hotspare-former-groups
-  );
-  "a cluster without defaults has no versions" = expect { } (versionsOf (on "alpha" group notes));
   "a module and its database have the versions of their packages" =
     expect
       {
@@ -79,7 +39,7 @@ in
       }
       (
         versionsOf (
-          converging { } {
+          withGroup { } {
             imports = [
               notes
               { options.services.postgresql.package = packageOption { default.version = "17.4"; }; }
@@ -95,7 +55,7 @@ in
         { }
       ]
       (
-        map (package: versionsOf (converging { } (withPackage package))) [
+        map (package: versionsOf (withGroup { } (withPackage package))) [
           { }
           { default = null; }
           { default.version = throw "unknown"; }
@@ -116,7 +76,7 @@ in
       (
         image:
         (versionsOf (
-          converging { modules = [ "podman-shop.service" ]; } {
+          withGroup { modules = [ "podman-shop.service" ]; } {
             virtualisation.oci-containers.containers.shop = {
               inherit image;
               volumes = [ "/srv/shop:/data" ];
@@ -139,7 +99,7 @@ in
         { }
       ]
       (
-        map (changes: versionsOf (converging changes proxy)) [
+        map (changes: versionsOf (withGroup changes proxy)) [
           {
             modules = [
               "notes"
@@ -156,7 +116,7 @@ in
       );
   "a replica has a version" = expect { "proxy.service" = "1.2"; } (
     versionsOf (
-      converging {
+      withGroup {
         modules = [ ];
         volumes = { };
         replica.service = "proxy.service";
@@ -175,7 +135,7 @@ in
         }
       ]
       (
-        map (dataVersions: versionsOf (converging { inherit dataVersions; } notes)) [
+        map (dataVersions: versionsOf (withGroup { inherit dataVersions; } notes)) [
           { notes = "3"; }
           { "notes.service" = "3"; }
           { notes = null; }

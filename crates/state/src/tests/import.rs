@@ -1,20 +1,12 @@
-//! The checks and the import, with `defaults`.
+//! The import of a local directory, and the checks before it.
 
-use super::locations::DEFAULTS;
 use super::*;
 use std::os::unix::fs::PermissionsExt;
-
-fn converging(spec: Spec) -> Spec {
-    Spec {
-        converges: true,
-        ..spec
-    }
-}
 
 impl Node {
     /// Records a generation that binds `directory`.
     fn deploy(&self, directory: &str) {
-        let groups = DEFAULTS.to_owned() + &self.group_with(&[directory]);
+        let groups = self.group_with(&[directory]);
         self.record(&groups, &[&self.at(directory)]);
         self.activate(&groups);
     }
@@ -36,15 +28,12 @@ impl Node {
 
 #[test]
 fn waiting_is_never_refused() {
-    let mut node = Node::new();
-    node.accepts("supersede", &node.spec("former"));
-    node.set_state("nixos-modules-default.target", "active");
+    let node = Node::new();
     for spec in [
         node.spec("old"),
         node.importing("old", "alpha"),
         node.importing("old", "beta"),
     ] {
-        let spec = converging(spec);
         node.boot("next");
         for action in ["admit", "boot", "switch"] {
             node.accepts(action, &spec);
@@ -73,7 +62,7 @@ fn what_is_unsafe_in_every_order_is_refused() {
         (renumbered, "has the uid 0"),
     ] {
         for action in ["switch", "admit"] {
-            node.refuses(action, &converging(spec.clone()), reason);
+            node.refuses(action, &spec, reason);
         }
     }
 }
@@ -82,14 +71,14 @@ fn what_is_unsafe_in_every_order_is_refused() {
 fn a_link_is_checked_only_before_this_node_imports() {
     let mut node = Node::new();
     node.link("old/media", "../disk");
-    let spec = converging(node.spec("old"));
+    let spec = node.spec("old");
     node.accepts("boot", &spec);
     assert_contains(
         &spec.check_links(&node.at("old")).unwrap_err().message,
         "not replicated",
     );
 
-    let spec = converging(node.importing("old", "alpha"));
+    let spec = node.importing("old", "alpha");
     node.deploy("old");
     node.accepts("admit", &spec);
     node.refuses("boot", &spec, "not replicated");
@@ -100,10 +89,10 @@ fn a_link_is_checked_only_before_this_node_imports() {
 #[test]
 fn the_mounts_of_the_group_are_not_foreign_whatever_the_active_configuration_says() {
     let mut node = Node::new();
-    let spec = converging(Spec {
+    let spec = Spec {
         explicit_mounts: vec![node.at("volume")],
         ..node.spec("old")
-    });
+    };
     node.mount("volume", VOLUME_DEVICE);
     node.mount("old", VOLUME_DEVICE);
     node.activate("");
@@ -121,7 +110,7 @@ fn the_mounts_of_the_group_are_not_foreign_whatever_the_active_configuration_say
 #[test]
 fn a_parent_replaces_its_subdirectory_only_without_other_data() {
     let mut node = Node::new();
-    let spec = converging(node.importing("media", "alpha"));
+    let spec = node.importing("media", "alpha");
     node.write("media/films/original", "data");
     node.write("media/song", "data");
     node.deploy("media/films");
@@ -136,8 +125,7 @@ fn a_parent_replaces_its_subdirectory_only_without_other_data() {
 fn a_directory_keeps_its_data_when_dynamic_user_changes() {
     let mut node = Node::new();
     node.mount("volume", VOLUME_DEVICE);
-    let [public, private] =
-        ["var/lib/app", "var/lib/private/app"].map(|it| converging(node.spec(it)));
+    let [public, private] = ["var/lib/app", "var/lib/private/app"].map(|it| node.spec(it));
     node.write("var/lib/app/file", "data");
     node.accepts("switch", &private);
     assert!(crate::has_data(
@@ -220,15 +208,4 @@ fn a_directory_has_its_known_users_or_all_services() {
     for directory in ["/srv/media", "/var/lib/apple"] {
         assert_eq!(spec.users(directory), spec.services);
     }
-}
-
-#[test]
-fn superseded_records_can_be_forgotten() {
-    let node = Node::new();
-    node.accepts("supersede", &node.importing("old", "beta"));
-    crate::superseded::forget(&node, &[node.at("other")]).unwrap();
-    node.refuses("prepare", &node.spec("old"), "not been imported from beta");
-    crate::superseded::forget(&node, &[node.at("old")]).unwrap();
-    let records = node.at("host/var/lib/hotspare-gate/superseded/default");
-    assert_eq!(fs::read_dir(records).unwrap().count(), 0);
 }
