@@ -24,6 +24,7 @@
     ./search-path.nix
     ./state.nix
     ./storage.nix
+    ./upgrade.nix
     ./workloads.nix
   ];
 }

@@ -104,6 +104,7 @@ let
         ++ lib.optional (group.volumes == { }) (roleUnit name "cluster-lease" "service")
         ++ [ "hotspare-record-locations.service" ];
       after = [
+        "hotspare-migrate.service"
         "local-fs.target"
         "systemd-sysusers.service"
         "userborn.service"

@@ -51,7 +51,10 @@ cp -rsP --no-preserve=mode "$systemd/example/systemd/system" $units
 (cd "$systemd/example/systemd/system" && find . -type l -exec cp -P --parents --remove-destination -t "$out/$units" {} +)
 ln -sf multi-user.target $units/default.target
 
-for package in $(printf '%s\n' $systemdPackages | sort -u); do link_all $units "$package"/lib/systemd/system/*; done
+# NixOS ignores the .wants directories of packages.
+for package in $(printf '%s\n' $systemdPackages | sort -u); do
+    link_all $units $(find "$package/lib/systemd/system" -mindepth 1 -maxdepth 1 ! -name '*.wants' 2> /dev/null)
+done
 for package in $systemdPackages; do link_all etc/systemd/system-generators "$package"/lib/systemd/system-generators/*; done
 for package in $dbusPackages; do link_all etc/dbus-1/system.d "$package"/share/dbus-1/system.d/*; done
 for package in $udevPackages; do link_all etc/udev/rules.d "$package"/lib/udev/rules.d/*; done
