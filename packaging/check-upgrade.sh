@@ -67,6 +67,18 @@ check_imports() {
     done <$config
 }
 
+# Without a readable configuration, no gates are generated.
+check_encoding() {
+    [ -f $config ] || return 0
+    case $(od -An -tx1 -N4 $config) in
+    ' ff fe 00 00') ;;
+    ' ff fe'* | ' fe ff'*) return 0 ;;
+    # Other bytes are harmless in a comment.
+    *) LC_ALL=C grep -aoP '^((?!(^|\s)//).)+' $config | LC_ALL=C.UTF-8 grep -qaxvP '[^\0]*' || return 0 ;;
+    esac
+    refuse "$config is not UTF-8" 'Save it as UTF-8, apply it on all nodes, and switch the running groups over.'
+}
+
 # The migration must be able to block these units.
 check_blocks() {
     if [ -d "$state/gated" ] && [ ! -w /etc/systemd ]; then
@@ -77,6 +89,7 @@ check_blocks() {
 
 [ ! -d /run/systemd/system ] || check_releases
 if [ ! -e /var/lib/hotspare-keep/migrated ]; then
+    check_encoding
     check_escapes
     check_imports
     check_blocks

@@ -1,5 +1,6 @@
 # The migration converts a node's state once, whenever it is interrupted, and no former unit starts meanwhile. The check refuses what it cannot convert.
 # lab-config: outage-budget "10s"
+# lab-unhealthy: the group far has only one candidate
 import json
 
 from cluster import REPO
@@ -44,12 +45,20 @@ with subtest("the check refuses a unit that escapes the gate"):
 
 with subtest("the check refuses an unfinished import"):
     beta.succeed(UNCONVERTED)
-    beta.copy_text("/root/nixos.kdl", 'group "default" {\n    bind "/srv/data/var/lib/app" "/var/lib/app"\n}\n')
-    check = f"unshare -m sh -c 'mount --bind /root/nixos.kdl {FILE}; {CHECK}'"
+    beta.copy_text("/root/other.kdl", 'group "default" {\n    bind "/srv/data/var/lib/app" "/var/lib/app"\n}\n')
+    check = f"unshare -m sh -c 'mount --bind /root/other.kdl {FILE}; {CHECK}'"
     beta.succeed(check)
     for damage in (f"echo /var/lib/app > {STATE}/superseded/default/.conflicts", f"rm -r {STATE}/superseded; mkdir -p {STATE}/superseded/default"):
         beta.succeed(damage)
         t.assertIn("the import of /var/lib/app", beta.fail(check))
+
+with subtest("the check refuses an encoding that is no longer read"):
+    beta.succeed(UNCONVERTED)
+    for readable in ("echo 'cluster \"ä\"'", "printf 'cluster a // \\xe4\\n'", "echo cluster | iconv -t UTF-16"):
+        beta.succeed(f"{readable} > /root/other.kdl", check)
+    for unreadable in ("printf 'cluster \\xe4\\n'", "echo cluster | iconv -t UTF-16LE", "echo cluster | iconv -t UTF-32"):
+        beta.succeed(f"{unreadable} > /root/other.kdl")
+        t.assertIn("is not UTF-8", beta.fail(check))
 
 with subtest("the migration converts the records, and runs only once"):
     beta.succeed(UNCONVERTED, "hotspare migrate-state")

@@ -3,7 +3,7 @@
 # lab-release: 0.7.0
 # lab-slow: yes
 from data_site import DATA, SETUP, DataSite, refuse, run
-from fixtures.upgrade import RollingUpgrade
+from fixtures.upgrade import CONFIG, RollingUpgrade
 from volumes import wait_equal
 
 INVOCATION = "systemctl show -P InvocationID app"
@@ -18,6 +18,8 @@ def expect_protected(primary, standby):
 
 
 with subtest("the release moves the data to a volume"):
+    witness.succeed(f"echo 'defaults \"0.7\"' >> {CONFIG}")
+    alpha.succeed("mkdir -p /etc/systemd/system/app.service.d; echo '[Service]' > /etc/systemd/system/app.service.d/local.conf; systemctl daemon-reload")
     run(witness, f"{SETUP} --data {DATA} --size 40M --copy-from alpha")
     expect_protected(alpha, beta)
     invocation = alpha.succeed(INVOCATION)
