@@ -67,16 +67,21 @@ check_imports() {
     done <$config
 }
 
-# Without a readable configuration, no gates are generated.
-check_encoding() {
-    [ -f $config ] || return 0
-    case $(od -An -tx1 -N4 $config) in
-    ' ff fe 00 00') ;;
-    ' ff fe'* | ' fe ff'*) return 0 ;;
-    # Other bytes are harmless in a comment.
-    *) LC_ALL=C grep -aoP '^((?!(^|\s)//).)+' $config | LC_ALL=C.UTF-8 grep -qaxvP '[^\0]*' || return 0 ;;
+# Succeeds for UTF-8 and for UTF-16 with a byte-order mark. Other bytes are harmless in a comment.
+is_readable() {
+    case $(od -An -tx1 -N4 "$1") in
+    ' ff fe 00 00') return 1 ;;
+    ' ff fe'* | ' fe ff'*) ;;
+    *) ! LC_ALL=C grep -aoP '^((?!(^|\s)//).)+' "$1" | LC_ALL=C.UTF-8 grep -qaxvP '[^\0]*' ;;
     esac
-    refuse "$config is not UTF-8" 'Save it as UTF-8, apply it on all nodes, and switch the running groups over.'
+}
+
+# Without a readable configuration, no gates are generated.
+check_encodings() {
+    for file in $config /etc/hotspare/node.key /etc/hotspare/clusters.d/*.kdl /etc/hotspare/last-good /var/lib/hotspare-keep/last-good; do
+        [ ! -f "$file" ] || is_readable "$file" || refuse "$file is not UTF-8" \
+            'Convert it, for example with "iconv -f WINDOWS-1252 -t UTF-8". For a running cluster, apply it and switch the groups over.'
+    done
 }
 
 # The migration must be able to block these units.
@@ -89,7 +94,7 @@ check_blocks() {
 
 [ ! -d /run/systemd/system ] || check_releases
 if [ ! -e /var/lib/hotspare-keep/migrated ]; then
-    check_encoding
+    check_encodings
     check_escapes
     check_imports
     check_blocks
