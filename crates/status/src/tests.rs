@@ -159,6 +159,7 @@ fn alpha_holds_lease(s: &mut Snapshot, silent_ms: u64) {
         name: "alpha".into(),
         holder: true,
         silent_ms: Some(silent_ms),
+        reasons: Some(Vec::new()),
         ..CandidateSummary::default()
     };
     local_group(s).candidates = vec![alpha];

@@ -588,30 +588,16 @@ fn a_renamed_cluster_needs_a_disk_with_its_new_name() {
         .is_empty()
     );
 
-    let refused = "cannot use /dev/sdx: it is quorum disk disk-3f9a1c2e of cluster demo".into();
-    let state = hotspare_ipc::status::voter::VotingState::Refused { refused };
-    let group = VoterGroup {
-        name: "default".into(),
-        state,
-        reports: vec![],
-        served_ms: None,
-        reachability: None,
-    };
     let disk = ClusterStatus {
         node: "disk-3f9a1c2e".into(),
-        groups: vec![group],
         ..ClusterStatus::default()
     };
     let voter = ClusterStatus {
         quorum_disks: vec![disk],
         ..ClusterStatus::default()
     };
-    assert!(of_voter(&parse(&renamed), &parse(text), Some(&voter)).is_empty());
-
-    // The typed cause needs no message.
     for (recorded, is_accepted) in [("demo", true), ("other", false)] {
         let mut voter = voter.clone();
-        voter.quorum_disks[0].groups.clear();
         voter.quorum_disks[0].recorded_cluster = Some(recorded.into());
         let refusals = of_voter(&parse(&renamed), &parse(text), Some(&voter));
         assert_eq!(refusals.is_empty(), is_accepted);

@@ -224,7 +224,7 @@ mod tests {
             serving: None,
         };
         let group = GroupStatus {
-            summary: String::new(),
+            summary: "stands by for beta".into(),
             stopping: None,
             paused: true,
             pin: None,

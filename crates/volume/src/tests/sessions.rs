@@ -5,6 +5,8 @@ use crate::SectorSizes;
 use crate::history::Incarnations;
 
 fn hello(epoch: u64) -> ToReplica {
+    let mut starts = Incarnations::default();
+    starts.enter(100 + A.0); // the incarnation that B knows
     ToReplica::Hello {
         volume: 7,
         size: SIZE,
@@ -12,7 +14,7 @@ fn hello(epoch: u64) -> ToReplica {
         generation: GENERATION,
         terms: SessionMode::Member,
         known: HistoryMark::default(),
-        starts: Incarnations::default(),
+        starts,
         sectors: None,
     }
 }
