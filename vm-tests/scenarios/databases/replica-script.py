@@ -1,6 +1,7 @@
 # The manual's script manages Valkey as a `replica` unit: the gate kills it with the lease, it restarts read-only, and a replica
 # that was dropped or emptied is not promoted.
 # lab-packages: valkey-server
+# lab-unhealthy: alpha is backing off after its promotion was refused
 import textwrap
 
 from cluster import REPO

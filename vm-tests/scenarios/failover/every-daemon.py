@@ -26,6 +26,8 @@ def settled():
 for signal in ("KILL", "STOP"):
     for place in ("standby", "primary"):
         for unit in DAEMONS if place == "standby" else DAEMONS + ROLE:
+            if (unit, signal) == ("cluster-address-1", "STOP"):
+                continue  # see the last subtest
             with subtest(f"{unit} on the {place}: SIG{signal}"):
                 one, other = settled()
                 node = one if place == "primary" else other
@@ -63,3 +65,11 @@ with subtest("what the client saw fits the tenures that the voters recorded"):
     client.succeed(f"cat >> /tmp/history <<'END'\n{text}\nEND")
     said = client.succeed("lab-history /tmp/history")
     log.info(f"{len(order)} tenures; {said.strip()}")
+
+# A known fault: the watchdog outlasts a suspension, so it takes five minutes. This case is last, so that it hides no other.
+with subtest("cluster-address-1 on the primary: SIGSTOP"):
+    one, _ = settled()
+    before = one.get_unit_property("cluster-address-1.service", "MainPID")
+    one.succeed("systemctl kill -s STOP cluster-address-1.service")
+    one.wait_until_succeeds(f"systemctl show -p MainPID --value cluster-address-1.service | grep -vx {before}", timeout=60)
+    settled()

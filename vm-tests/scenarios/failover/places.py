@@ -1,4 +1,5 @@
 # Groups go where they had better be: apart from each other, beside the one that they follow, and the important one where there is room for one.
+# lab-unhealthy: no node has room for a further group
 import base64
 import time
 

@@ -1,5 +1,6 @@
 # A primary that does not reach its clients any more hands over to a standby that does; what nobody reaches moves nothing and keeps nobody from leading.
 # lab-config: hold-down "1s"; uplink "ping" "192.0.2.250" interval="200ms" timeout="150ms"; uplink "tcp" "192.0.2.251:80" interval="200ms" timeout="150ms"
+# lab-unhealthy: a firewall keeps alpha from its router
 import json
 
 ROUTER = "ip addr replace 192.0.2.250/24 dev eth1"

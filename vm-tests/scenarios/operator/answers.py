@@ -1,5 +1,6 @@
 # `hotspare status` says the same on every node, the witness included: whether the service runs, whether it is protected, why not, and what to
 # type. Its exit status says it to scripts.
+# lab-unhealthy: nginx cannot start on alpha
 import re
 
 BROKEN = "printf '[Unit]\\nStartLimitBurst=1\\n[Service]\\nExecStartPre=/bin/sh -c \"! test -e /run/broken\"\\n' > /run/systemd/system/nginx.service.d/broken.conf"

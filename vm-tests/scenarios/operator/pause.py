@@ -1,5 +1,6 @@
 # Paused on one node, nothing moves by itself on any, also after a reboot and a power cut; an operator still moves it.
 # lab-config: outage-budget "5s"
+# lab-unhealthy: alpha is backing off after its service failed
 start_all()
 alpha.wait_for_unit("cluster-primary.target")
 beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")

@@ -1,6 +1,7 @@
 # A takeover is refused while the service address answers. If it is forced, the old primary yields when it returns.
 # lab-config: outage-budget "5s"; volume "data" { backing "/var/lib/data.img"; frontend "socket"; }
 # lab-packages: libnbd-bin
+# lab-unhealthy: alpha has saved the writes that it acknowledged alone
 from manual_pair import TAKEOVER, configure, epoch, wait_for_status
 from volumes import SOCKET, make_copies, wait_equal
 
