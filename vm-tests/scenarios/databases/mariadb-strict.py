@@ -3,6 +3,7 @@
 # Writes resume after the standby's acknowledgements were lost.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
+# lab-unhealthy: without its replica, the group has one candidate
 from databases import situations
 from databases.replicated import CONFIG, TIMEOUT, await_status, logged
 from databases.replicated_mariadb import Mariadb, await_waiter, holds, mariadb, sql

@@ -2,6 +2,7 @@
 # connections, a server that hangs or cannot commit, and a failure that no clone cures.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
+# lab-unhealthy: the WAL archive has a gap
 import shlex
 
 from databases import situations

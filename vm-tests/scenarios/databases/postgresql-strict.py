@@ -2,6 +2,7 @@
 # continue while one standby is in sync, and never complete on one node alone.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
+# lab-unhealthy: without its replica, the group has one candidate
 from databases import situations
 from databases.replicated import CONFIG, await_status, logged
 from databases.replicated_postgresql import Postgresql, sql

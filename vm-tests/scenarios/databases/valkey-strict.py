@@ -2,6 +2,7 @@
 # refused without a standby.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
+# lab-unhealthy: without its replica, the group has one candidate
 from databases import situations
 from databases.replicated import CONFIG, append, await_status
 from databases.replicated_valkey import CLI, SETTINGS, Valkey

@@ -65,3 +65,4 @@ with subtest("a failed start check counts without the health monitor, and after 
     t.assertEqual(alpha.succeed("hotspare status --json | jq -c '[.grade, .answers[0].successors]'").strip(), '["unprotected",[]]')
     beta.succeed("rm /etc/nginx/conf.d/broken.conf", "hotspare doctor --start")
     wait_until_ok()
+    beta.succeed("systemctl unmask hotspare-health", "systemctl start hotspare-health")

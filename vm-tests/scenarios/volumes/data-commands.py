@@ -1,5 +1,6 @@
 # A directory moves to a volume and back. Commands that are refused, fail or are killed leave the data and the service intact.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
+# lab-unhealthy: without its volume, the group has one candidate
 from data_site import BACKING, DATA, SETUP, DataSite, interrupt, refuse, run
 
 COMMAND = f"{SETUP} --data {DATA} --size 40M"

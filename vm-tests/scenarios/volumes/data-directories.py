@@ -1,6 +1,7 @@
 # Two directories move to one volume and back, through rollbacks and an interruption, and keep every write.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
+# lab-unhealthy: without its volume, the group has one candidate
 from data_site import DATA, SETUP, DataSite, interrupt, refuse, run
 
 BOTH = f"{SETUP} --data {DATA} --data /srv/assets --size 40M --overwrite"

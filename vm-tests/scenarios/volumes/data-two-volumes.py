@@ -1,6 +1,7 @@
 # A second volume is added, restored and removed, and a failed change is rolled back, while the first keeps every write.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
+# lab-unhealthy: without its volume, the group has one candidate
 from data_site import DATA, SETUP, DataSite, interrupt, refuse, run
 
 FILE = "/etc/hotspare/cluster.kdl"

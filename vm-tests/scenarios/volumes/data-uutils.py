@@ -1,6 +1,7 @@
 # With the Rust coreutils of Ubuntu 26.04, data moves to a volume on a block device and back, and the cluster is OK.
 # lab-packages: openssh-server rsync e2fsprogs libnbd-bin fuse3 jq rust-coreutils
 # lab-slow: yes
+# lab-unhealthy: without its volume, the group has one candidate
 from data_site import DATA, SETUP, DataSite, refuse, run
 
 # The loop device is freed when its holder ends with the container.
