@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import os
 import platform
@@ -44,9 +45,13 @@ class Store:
             self.use_real_lib(Path(real))
         mounts = ["/usr", "/bin=/usr/bin", "/lib=/usr/lib", "/lib64=/usr/lib64?"]
         mounts += [f"/debian/{path}={debian / path}" for path in ("var/lib/dpkg", "usr/lib/systemd")]
-        mounts += [f"/programs/{program.name}={program.resolve()}" for program in programs]
+        self.mounts, self.programs = mounts, programs
+
+    @property
+    def environment(self) -> dict[str, str]:
+        mounts = self.mounts + [f"/programs/{program.name}={program.resolve()}" for program in self.programs]
         settings = {
-            "store": work,
+            "store": self.work,
             "experimental-features": "nix-command flakes",
             "sandbox-paths": " ".join(mounts),
             "build-users-group": "",
@@ -59,9 +64,20 @@ class Store:
         if "NIXPKGS" in os.environ:
             # A recent Nix that is unpacked instead of installed cannot run its hook for remote builds.
             settings["build-hook"] = ""
-        self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "NIX_CONFIG": "".join(f"{key} = {value}\n" for key, value in settings.items())}
+        config = "".join(f"{key} = {value}\n" for key, value in settings.items())
         # With its default heap, the evaluator spends much of its time collecting garbage.
-        self.environment["GC_INITIAL_HEAP_SIZE"] = "1G"
+        return {"PATH": os.environ["PATH"], "HOME": str(self.work), "NIX_CONFIG": config, "GC_INITIAL_HEAP_SIZE": "1G"}
+
+    def with_release(self, commit: str, installed: Path) -> Store:
+        """Returns this store with the module and the package of a release, whose programs are `installed` below that root."""
+        store = copy.copy(self)
+        store.source = self.work / f"hotspare-{commit}"
+        store.source.mkdir()
+        archive = subprocess.check_output(["git", "archive", commit], cwd=REPO)
+        subprocess.run(["tar", "-x", "-C", store.source, "--exclude=corpus", "--exclude=expected"], input=archive, check=True)
+        store.programs = [*installed.glob("usr/bin/*"), *installed.glob("usr/lib/systemd/system-generators/*")]
+        store.programs += [program for program in self.programs if program.name.startswith("lab-")]
+        return store
 
     def use_real_lib(self, nixpkgs: Path) -> None:
         shutil.rmtree(self.nixpkgs / "lib")
