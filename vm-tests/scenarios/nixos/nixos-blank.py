@@ -40,7 +40,7 @@ with subtest("a reinstalled first candidate creates nothing, although the voters
     for node in nodes:
         node.succeed("systemctl stop hotspare-arbiter; rm -r /var/lib/hotspare-arbiter/*")
     alpha.wait_until_succeeds("(hotspare status || true) | grep suspended")
-    alpha.succeed(f"systemctl stop hotspare-replicate@data; rm -r {DISK} /var/lib/hotspare-{replicate,gate}/*; truncate -s {SIZE} {DISK}")
+    alpha.succeed(f"systemctl stop hotspare-replicate@data; rm -r {DISK} /var/lib/hotspare-{{replicate,gate}}/*; truncate -s {SIZE} {DISK}")
     for node in nodes:
         node.crash()
     for node in nodes:
