@@ -2,6 +2,7 @@
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-release: 0.7.0
 # lab-slow: yes
+# lab-unhealthy: removing the volume leaves one candidate
 from data_site import DATA, SETUP, DataSite, refuse, run
 from fixtures.upgrade import CONFIG, RollingUpgrade
 from volumes import wait_equal
