@@ -1,14 +1,14 @@
 //! The current types read what the releases have sent and stored, and write it again. See tests/released/README.md.
 
 use hotspare_config::Config;
+use hotspare_config::parts::Parts;
 use hotspare_core::quorum_disk::Sector;
 use hotspare_core::{Epoch, GroupId, NodeId};
 use hotspare_footprint::learned::Learned;
 use hotspare_ipc::replica::Inspection;
 use hotspare_ipc::{ControlReply, moves, pin_file};
-use hotspare_protocol::adoption::Predecessor;
-use hotspare_protocol::footprint::{Agreed, Entries, Footprint, Preview, Tree};
-use hotspare_protocol::volume::{DataFacts, DiskFacts, VolumeState};
+use hotspare_protocol::footprint::{Agreed, Application, Entries, Footprint, Preview, Tree};
+use hotspare_protocol::volume::{Accounts, DataFacts, DiskFacts, VolumeState};
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_volume::layout;
 use hotspare_voter_store::store::{self, RegisterFile};
@@ -19,8 +19,14 @@ use hotspare_wire::register::{self, StoredRegister};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// The only release whose nodes can be peers.
+const LATEST: &str = "../0.7.0";
+/// The keys of its replies that are no longer sent. It has a default for each.
+const DROPPED_KEYS: [&str; 3] = ["blank", "firewall", "written"];
 
 fn golden(name: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -36,7 +42,6 @@ fn in_each_release(name: &str) -> impl Iterator<Item = PathBuf> {
     entries
         .filter(|it| it.is_dir())
         .map(move |it| it.join(name))
-        .filter(|it| it.exists())
 }
 
 fn read_text(name: impl AsRef<Path>) -> String {
@@ -64,13 +69,30 @@ fn remove_added_keys(current: &mut Value, released: &Value) {
     }
 }
 
+/// Removes those of [`DROPPED_KEYS`] that `current` lacks.
+fn remove_dropped_keys(released: &mut Value, current: &Value) {
+    match released {
+        Value::Object(fields) => fields.retain(|key, value| {
+            remove_dropped_keys(value, &current[key]);
+            current.get(key).is_some() || !DROPPED_KEYS.contains(&key.as_str())
+        }),
+        Value::Array(items) => {
+            for (index, item) in items.iter_mut().enumerate() {
+                remove_dropped_keys(item, &current[index]);
+            }
+        }
+        _ => {}
+    }
+}
+
 /// Checks that `T` keeps every key and value of `text`, and returns the JSON that it writes.
 fn assert_same_values<T: Serialize + DeserializeOwned>(text: &str) -> String {
     let decoded: T = serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
     let written = serde_json::to_string(&decoded).unwrap();
-    let released: Value = serde_json::from_str(text).unwrap();
+    let mut released: Value = serde_json::from_str(text).unwrap();
     let mut current: Value = serde_json::from_str(&written).unwrap();
     remove_added_keys(&mut current, &released);
+    remove_dropped_keys(&mut released, &current);
     assert_eq!(current, released);
     written
 }
@@ -100,31 +122,33 @@ fn read_register() -> StoredRegister {
 
 #[test]
 fn requests_are_unchanged() {
-    for path in in_each_release("requests.jsonl") {
-        read_text(path)
-            .lines()
-            .for_each(assert_same_bytes::<Envelope>);
-    }
-    assert_same_bytes::<NodeRequest>(&read_text("state/watch.json"));
+    read_text(format!("{LATEST}/requests.jsonl"))
+        .lines()
+        .for_each(assert_same_bytes::<Envelope>);
+    assert_same_bytes::<NodeRequest>(&read_text(format!("{LATEST}/state/watch.json")));
 }
 
 #[test]
 fn replies_and_their_payloads_are_unchanged() {
-    for file in in_each_release("replies").flat_map(|it| fs::read_dir(it).unwrap()) {
+    for file in fs::read_dir(golden(LATEST).join("replies")).unwrap() {
         let path = file.unwrap().path();
         for line in read_text(&path).lines() {
-            assert_same_bytes::<NodeReply>(line);
+            assert_same_values::<NodeReply>(line);
             let NodeReply::Text { text } = serde_json::from_str(line).unwrap() else {
                 continue;
             };
             // Most payloads are sent with sorted keys, so the order of their fields does not matter.
             match path.file_stem().unwrap().to_str().unwrap() {
+                "application" => assert_same_values::<Application>(&text),
                 "database" => assert_same_values::<Inspection>(&text),
+                "footprint-accounts" | "footprint-create-accounts" => {
+                    assert_same_values::<Accounts>(&text)
+                }
                 "footprint-describe" => assert_same_values::<Footprint>(&text),
                 "footprint-list" => assert_same_values::<Tree>(&text),
+                "footprint-modified" => assert_same_values::<BTreeMap<String, i64>>(&text),
                 "footprint-preview" => assert_same_values::<Preview>(&text),
                 "footprint-scan" => assert_same_values::<Entries>(&text),
-                "predecessor" => assert_same_values::<Predecessor>(&text),
                 "status" => assert_same_values::<ControlReply>(&text),
                 "volume-inspect-data" => assert_same_values::<DataFacts>(&text),
                 "volume-state" => assert_same_values::<VolumeState>(&text),
@@ -174,8 +198,19 @@ fn the_failover_history_is_unchanged() {
 
 #[test]
 fn the_state_of_the_footprint_monitor_is_unchanged() {
-    assert_same_values::<Agreed>(&read_text("../0.6.0/state/default.agreed"));
-    assert_same_values::<Learned>(&read_text("../0.6.0/state/default.learned"));
+    for release in ["../0.6.0", LATEST] {
+        assert_same_values::<Agreed>(&read_text(format!("{release}/state/default.agreed")));
+        assert_same_values::<Learned>(&read_text(format!("{release}/state/default.learned")));
+    }
+}
+
+#[test]
+fn the_established_parts_keep_their_names() {
+    let established = read_text(format!("{LATEST}/state/default.established"));
+    let established: Parts = serde_json::from_str(&established).unwrap();
+    let text = read_text(format!("{LATEST}/state/last-good"));
+    let config = Config::parse("last-good", &text).unwrap();
+    assert_eq!(config.groups[0].parts(), established);
 }
 
 #[test]
