@@ -18,12 +18,13 @@ def minimal_options() -> dict[str, Any]:
         "nodes": {"alpha": {"fence": [{"run": ["/bin/power"]}]}},
         "groups": {
             "default": {
+                "services": ["web.service"],
                 "addresses": [{"address": "192.0.2.77/24", "interface": "eth1", "attach": {"command": ["/bin/attach"]}}],
                 "attach": {"command": ["/bin/attach"]},
                 "volumes": {"data": {"backing": "/dev/vdb", "asynchronous": {"nodes": ["beta"]}}},
                 **{kind: [{"tcp": "192.0.2.254:80"}] for kind in ("probes", "uplinks", "checks")},
             },
-            "db": {"candidates": ["alpha", "beta"], "replica": {"service": "postgresql.service", "adapter": "postgresql"}},
+            "db": {"candidates": ["alpha", "beta"], "services": ["app.service"], "replica": {"service": "postgresql.service", "adapter": "postgresql"}},
         },
     }
 
