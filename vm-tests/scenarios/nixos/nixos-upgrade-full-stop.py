@@ -21,7 +21,8 @@ with subtest("no running node installs the new generation"):
 
 with subtest("after a full stop, the checks pass and each node boots the new generation"):
     for node in (beta, alpha):
-        node.succeed("systemctl stop 'hotspare-enter*.service' 'cluster-standby*.target' 'cluster-primary*.target' 'cluster-lease*.service'")
+        node.succeed("systemctl stop 'hotspare-enter*.service' 'cluster-standby*.target' 'cluster-primary*.target'")
+        node.succeed("while systemctl list-jobs 'cluster-lease*.service' | grep stop; do sleep 1; done", timeout=60)
     for node in (beta, alpha):
         node.succeed("systemctl stop hotspare-leased.service")
     for node in nodes:
