@@ -183,8 +183,6 @@ impl GroupMonitor {
             .map(|unit| format!("it uses the database {unit}, which does not fail over with it"));
         let mut findings = self.compare(group, &footprint, &round.scope)?;
 
-        // A group that is monitored by default stays quiet while all is well. `hotspare drift` shows the limitation.
-        let gives_advice = !group.enforces_footprint;
         let mut roots = footprint.roots;
         if self.is_primary {
             self.peers
@@ -199,12 +197,12 @@ impl GroupMonitor {
             self.pages = manifest.pages();
             findings
                 .notices
-                .extend(footprint.limitation.filter(|_| gives_advice));
+                .extend(footprint.limitation.filter(|_| gives_advice(group)));
             return Ok(findings);
         }
 
         self.pages = Manifest::of_standby(roots).pages();
-        if gives_advice
+        if gives_advice(group)
             && can_rehearse_on(group, me)
             && !moves::read(Path::new(paths::MOVES))?
                 .iter()
@@ -251,7 +249,7 @@ impl GroupMonitor {
         for (name, peer) in &self.peers {
             if peer.heard.elapsed() > SILENCE_MAX {
                 // Status already reports a node that is down.
-                let is_down = group.enforces_footprint && unreachable(group).contains(name);
+                let is_down = !gives_advice(group) && unreachable(group).contains(name);
                 if !is_down && confirm([name.clone()].into()).is_some() {
                     notices.push(format!(
                         "files are not compared with {name}, whose {UNIT} does not answer"
@@ -388,6 +386,12 @@ impl GroupMonitor {
             }
         }
     }
+}
+
+/// Returns whether the monitor only warns about `group`. Any other group, including one without units, stays quiet while
+/// all is well, and `hotspare drift` shows the limitation.
+fn gives_advice(group: &Group) -> bool {
+    !group.enforces_footprint && !group.units.is_empty()
 }
 
 /// Lists the candidates that the lease client does not reach.
