@@ -58,7 +58,7 @@ with subtest("setup through sudo-rs saves no rule for a temporary chain"):
     t.assertIn("To undo this, run on alpha: hotspare config rollback 1", alpha.succeed(f"{HOTSPARE} push", timeout=120))
     route_beta("")
 
-with subtest("a rule that an earlier release saved is removed"):
+with subtest("a saved rule for a chain that the file does not create is removed"):
     beta.succeed(f"nft '{TEMPORARY}'", """echo 'insert rule inet bans c udp dport 7400-7402 accept comment "hotspare"' >> /etc/nftables.conf""")
     beta.succeed("systemctl restart hotspare-reconcile")
     assert_firewall_loads()
