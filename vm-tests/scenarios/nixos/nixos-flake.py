@@ -35,7 +35,7 @@ with subtest("the machines have a read-only unit directory and no default PATH")
     for node in nodes:
         node.succeed("systemctl is-system-running --wait || ! systemctl --failed")
     t.assertIn("Read-only", alpha.fail("touch /etc/systemd/system/new.service"))
-    t.assertIn("not found", alpha.fail("command systemd-run --pipe --collect /bin/sh -c 'grep root /etc/passwd'"))
+    t.assertEqual(alpha.execute("command systemd-run --pipe --collect /bin/sh -c 'grep root /etc/passwd'")[0], 127)
 
 with subtest("the first switch turns two running web servers into a cluster"):
     for node in nodes:
