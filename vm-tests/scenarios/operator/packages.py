@@ -123,14 +123,14 @@ with subtest("apt refuses a downgrade, and with dpkg the node hands over and dis
         node.copy_from_host(str(next(old.glob("hotspare_*.deb"))), "/root/old.deb")
         t.assertIn("cannot downgrade", node.fail("apt-get install -y --allow-downgrades /root/old.deb 2>&1"))
         node.succeed("dpkg-query -W hotspare | grep 0.1.1")
-    primary.succeed("hotspare status", "systemctl is-enabled nginx")
+    primary.succeed("hotspare status", "systemctl enable nginx")
     t.assertIn("as for a removal", primary.succeed("dpkg -i /root/old.deb 2>&1", timeout=120))
     primary.fail("systemctl is-enabled nginx")
     client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {standby.name}")
     install(primary, new)
     primary.succeed("systemctl start hotspare.target")
     standby.wait_until_succeeds("hotspare status")
-    standby.succeed("hotspare dissolve", timeout=120)
+    standby.succeed("hotspare dissolve --yes", timeout=120)
 
 with subtest("the core package is not upgraded without the installed components"):
     both = "hotspare_*.deb ./hotspare-scripts_*.deb"
