@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from machine import Log, until
 from nspawn import Nspawn
 
-# These describe the test host, which may be busy and has no time service.
-HOST_SUBJECTS = ("processors", "memory", "disks", "clock")
+# These describe the test host, which may be busy or short of space, and has no time service. nspawn mounts the last one from it.
+HOST_SUBJECTS = ("processors", "memory", "disks", "clock", "/run/host/os-release")
 HOST_CAUSES = ("near-miss", "link-quality", "slow-disk")
 # The installed monitor needs longer to confirm a finding than most scenarios run.
 SAMPLE = """type hotspare-health >/dev/null 2>&1 || { echo []; exit; }  # its package is optional
