@@ -96,7 +96,7 @@ still(beta)
 backup = alpha.succeed(f"cat {FILE}")
 
 with subtest("the cluster ends: the service runs on one machine as before, and the packages leave nothing"):
-    alpha.succeed("hotspare dissolve", timeout=120)
+    alpha.succeed("hotspare dissolve --yes", timeout=120)
     beta.succeed("curl -sf http://127.0.0.1/who")
     alpha.fail("pgrep -x nginx")
     for node in (alpha, beta, witness):
