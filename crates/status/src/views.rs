@@ -88,8 +88,8 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit> {
     if let Some(message) = missing_lease_client(&snapshot) {
         return Err(Failure::new(Exit::Unavailable, message));
     }
-    // With JSON, the grade is in the output and not in the exit status.
-    Ok(if as_text { grade.exit() } else { Exit::Done })
+    // With --json, the grade is in the output and not in the exit status.
+    Ok(if json { Exit::Done } else { grade.exit() })
 }
 
 /// Shows the daemons' replies. The state is unknown, unless this machine votes only in other clusters.
@@ -102,19 +102,19 @@ fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit> {
     let votes = Path::new(paths::ARBITER).try_exists().unwrap_or(true);
     if votes && !Path::new(paths::LEASED).exists() {
         let clusters = arbiter_status()?;
-        if !as_text {
-            print(format!("{}\n", json!(clusters)));
-            return Ok(Exit::Done);
-        }
-        if !Path::new(hotspare_config::PATH)
+        let has_file = Path::new(hotspare_config::PATH)
             .try_exists()
-            .unwrap_or(true)
-        {
-            print(witness::render(&clusters, terminal));
+            .unwrap_or(true);
+        if as_text && has_file {
+            print(screen::render_faults(&verdict, terminal));
+        }
+        print(match as_text {
+            true => witness::render(&clusters, terminal),
+            false => format!("{}\n", json!(clusters)),
+        });
+        if json || !has_file {
             return Ok(Exit::Done);
         }
-        print(screen::render_faults(&verdict, terminal));
-        print(witness::render(&clusters, terminal));
     } else {
         let status = query_lease_client()?;
         if json {
