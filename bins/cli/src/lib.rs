@@ -3,6 +3,7 @@
 //! Each command takes its parsed arguments, calls a library and renders the result.
 
 mod commands;
+mod consent;
 
 use commands::{
     check, doctor, events, explain, health, install, keygen, push, timeline, volume, what_if,
@@ -59,6 +60,7 @@ fn choose_only_group(command: &mut Command) -> Option<()> {
 }
 
 fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
+    consent::check(&command)?;
     choose_only_group(&mut command);
     if matches!(
         command,

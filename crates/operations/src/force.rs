@@ -23,7 +23,6 @@ use hotspare_node::edit::{self, change};
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
 use hotspare_ui::args::{Confirmation, Force};
-use hotspare_ui::prompt::is_interactive;
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 use std::path::Path;
 
@@ -87,7 +86,7 @@ fn approve<T>(
     check: impl Fn() -> Result<T>,
 ) -> Result<bool> {
     let is_approved = confirmation.approve(plan)?;
-    if is_approved && !confirmation.yes && is_interactive() {
+    if is_approved && !confirmation.yes {
         check()?;
     }
     Ok(is_approved)

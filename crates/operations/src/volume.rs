@@ -14,7 +14,6 @@ use hotspare_node::active;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_ui::args::VolumeCommand;
-use hotspare_ui::prompt::is_interactive;
 use std::path::Path;
 
 pub fn run(mut command: VolumeCommand) -> Result<Exit> {
@@ -31,12 +30,6 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     let confirmation = command.confirmation();
     if let VolumeCommand::Restore { from, .. } = &mut command {
         *from = from.canonicalize().cannot(Exit::Usage, "read", &from)?;
-        if !(confirmation.yes || confirmation.dry_run || is_interactive()) {
-            fail!(
-                Usage,
-                "a restore replaces the current data; confirm it with --yes"
-            );
-        }
     }
 
     let cluster = SshCluster::default();

@@ -35,6 +35,30 @@ fn check_prints_a_summary_or_all_errors() {
 }
 
 #[test]
+fn a_destructive_command_without_a_terminal_needs_yes() {
+    for command in [
+        "dissolve",
+        "force --lost beta --reason burnt-down",
+        "force --takeover-from beta",
+        "force --volume data --reason burnt-down",
+        "force --replica default --reason burnt-down",
+        "volume restore data --from /image",
+        "volume remove data --discard",
+        "volume add data --data /srv --overwrite",
+        "volume replace-disk data beta --overwrite",
+        "setup a b c --unit a.service --data /srv --overwrite",
+    ] {
+        let mut program = program();
+        let refused = program.args(command.split(' ')).write_stdin("y\n");
+        let stderr = utf8(&refused.assert().code(64).get_output().stderr);
+        assert!(
+            stderr.contains(&format!("run: hotspare {command} --yes\n")),
+            "{stderr}"
+        );
+    }
+}
+
+#[test]
 fn setup_takes_an_outage_budget_within_the_supported_range() {
     let setup = |budget| {
         program()

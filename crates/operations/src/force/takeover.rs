@@ -14,7 +14,6 @@ use hotspare_os::{paths, wait};
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::format::span;
-use hotspare_ui::prompt::is_interactive;
 use std::time::{Duration, Instant};
 
 /// How long a local daemon may take to react, in addition to one lease.
@@ -88,20 +87,9 @@ pub fn take_over(
             .filter_map(|(group, here)| missing_writes(&snapshot, from, group, here)),
     );
     plan += &format!("{from} must be powered off. If it still runs, both nodes will be active.\n");
-    let Confirmation { dry_run, yes } = confirmation;
-    if dry_run {
-        return confirmation.approve(&plan).map(|_| Exit::Done);
+    if !confirmation.approve(&plan)? {
+        return Ok(Exit::Done);
     }
-    let confirmation = Confirmation {
-        dry_run: !yes && !is_interactive(),
-        yes,
-    };
-    ensure!(
-        confirmation.approve(&plan)?,
-        Usage,
-        "a takeover must be confirmed",
-        help = "Repeat the command with --yes."
-    );
 
     let mut is_logged = false;
     groups.sort_by_key(|(group, _)| group.is_lock());
