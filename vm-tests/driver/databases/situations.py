@@ -126,7 +126,7 @@ def stale(db: Database) -> None:
     with db.step("a switchover to the dropped replica is refused, and the database is untouched"):
         invocation = alpha.get_unit_property(db.UNIT, "InvocationID")
         t.assertIn("not in sync", alpha.fail("hotspare switchover --to beta"))
-        t.assertIn("alpha is primary", beta.fail("hotspare force --replica default --reason 'only a test'"))
+        t.assertIn("alpha is primary", beta.fail("hotspare force --yes --replica default --reason 'only a test'"))
         t.assertEqual(alpha.get_unit_property(db.UNIT, "InvocationID"), invocation)
         db.restore_replication(beta)
         db.expect_protected(alpha)
@@ -185,7 +185,7 @@ def stale(db: Database) -> None:
         alpha.wait_until_succeeds("hotspare-lease in-sync default --json | jq -e '.holder == null'")  # or force refuses
         kept = db.rows(alpha)
         db.client.succeed("systemctl stop writer")
-        alpha.succeed("hotspare force --replica default --reason 'beta has burned down'")
+        alpha.succeed("hotspare force --yes --replica default --reason 'beta has burned down'")
         witness.copy_text(CONFIG, alpha.succeed(f"cat {CONFIG}"))
         witness.succeed("hotspare apply")
         db.await_in_sync(alpha)

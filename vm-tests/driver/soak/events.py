@@ -121,7 +121,7 @@ class Events:
         standby = self.site.standby("store")
         self.site.allowed.delay(["store"], bounds.LOST_REPLICA)
         self.interrupts = self.rng.random() < 0.5
-        self._run(self._any(self.site.nodes), f"volume replace-disk store {standby.name} --overwrite")
+        self._run(self._any(self.site.nodes), f"volume replace-disk store {standby.name} --overwrite --yes")
 
     def grow(self) -> None:
         """A container's device gets its new size only at a switchover."""

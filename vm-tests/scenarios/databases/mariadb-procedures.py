@@ -101,7 +101,7 @@ with subtest("a standby that has had a filter can be forced when the primary is 
     await_status(alpha, "replicated with a filter")
     guide = (REPO / "docs/guides/mariadb-replication.md").read_text().split("### Promote a standby that has had a filter")[1]
     alpha.succeed(re.findall(r"```sh\n(.*?)```", guide, re.DOTALL)[0], timeout=TIMEOUT)
-    alpha.succeed("hotspare force --replica default --reason 'beta is lost'", timeout=TIMEOUT)
+    alpha.succeed("hotspare force --yes --replica default --reason 'beta is lost'", timeout=TIMEOUT)
     alpha.succeed(f"ssh witness 'cat > {CONFIG} && hotspare apply' < {CONFIG}", timeout=TIMEOUT)
     alpha.wait_until_succeeds(db.IS_WRITABLE, timeout=TIMEOUT)
     db.assert_has_all(alpha)

@@ -8,7 +8,7 @@ from packages import logins
 from power import Power
 
 FILE = "/etc/hotspare/cluster.kdl"
-FORCE = "hotspare force --lost beta --reason 'the power failure has destroyed beta'"
+FORCE = "hotspare force --yes --lost beta --reason 'the power failure has destroyed beta'"
 
 with Power(alpha, beta) as power:
     text = power.configure((alpha.root / FILE[1:]).read_text()).replace('group "default"', 'voters "alpha" "beta"\ngroup "default"')

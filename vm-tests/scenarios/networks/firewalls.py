@@ -49,7 +49,7 @@ with subtest("a changed host key is named"):
     witness.succeed("cp -a /root/ssh/. /etc/ssh; systemctl restart ssh")
 
 with subtest("dissolve closes the ports again"):
-    alpha.succeed("hotspare dissolve", timeout=180)
+    alpha.succeed("hotspare dissolve --yes", timeout=180)
     alpha.fail("iptables -S | grep hotspare")
     beta.fail("ufw status | grep 7400")
     witness.fail("firewall-cmd --permanent --zone=internal --query-port=7400-7402/udp")

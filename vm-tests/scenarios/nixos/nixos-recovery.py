@@ -86,7 +86,7 @@ with subtest("force restores service on a read-only /etc"):
     witness.crash()
     alpha.wait_until_succeeds("(hotspare status || true) | grep suspended")
     alpha.wait_until_fails("(hotspare status -v || true) | grep '(quorum)'")
-    alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason 'a fire destroyed both machines'")
+    alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --yes --lost beta --lost witness --reason 'a fire destroyed both machines'")
     alpha.wait_until_succeeds("curl -s -m 1 http://vip/")
     t.assertEqual(missing_options(), [LOST])
 

@@ -118,7 +118,7 @@ with subtest("the standby takes over after a power cut, also when the router has
     alpha.wait_until_succeeds("hotspare status")
 
 with subtest("dissolve keeps a backup, closes the firewall, and prints the command that undoes it"):
-    undo = alpha.succeed(as_admin("sudo -A hotspare dissolve")).split("run on every node:\n")[1].splitlines()[0]
+    undo = alpha.succeed(as_admin("sudo -A hotspare dissolve --yes")).split("run on every node:\n")[1].splitlines()[0]
     witness.fail("nft list ruleset | grep hotspare")
     witness.succeed("nft delete table inet f")
     for node in nodes:

@@ -38,7 +38,7 @@ with subtest("the only voter is gone for good, and the procedure that status nam
     witness.succeed("rm -rf /etc/hotspare/* /var/lib/hotspare/* /var/lib/hotspare-arbiter/* /var/lib/hotspare-keep/*; sync -f /etc")
     witness.crash()
     wait_for_action(alpha, 'follow "The only voter is lost" in troubleshooting.md')
-    t.assertIn("no voter would remain", alpha.fail("hotspare force --lost witness --reason 'permanently lost' 2>&1"))
+    t.assertIn("no voter would remain", alpha.fail("hotspare force --yes --lost witness --reason 'permanently lost' 2>&1"))
     start_voter()
     key = witness.succeed("hotspare keygen 2>/dev/null").strip()
     text = re.sub(r'node "witness" key="[^"]+"', f'node "witness" key="{key}"', text)

@@ -34,7 +34,7 @@ with subtest("a firewall"):
 with subtest("comments do not count, also after the ten seconds that a rollout may take"):
     beta.succeed(f"echo '// not applied' >> {FILE}; systemctl daemon-reload")
     alpha.succeed("for n in $(seq 12); do hotspare status > /run/screen; if grep differ /run/screen; then exit 1; fi; sleep 1; done")
-    t.assertNotIn("differs on", witness.succeed("hotspare status"))
+    t.assertNotIn("differs on", witness.succeed("hotspare status --json"))
     alpha.succeed("hotspare switchover", "hotspare config sync --yes")
     t.assertEqual(alpha.succeed(f"cat {FILE}"), witness.succeed(f"cat {FILE}"))
     alpha.wait_until_succeeds("hotspare status", 60)

@@ -15,11 +15,11 @@ ExecStart=/bin/sh -c 'echo 1 > /var/lib/app/state; exec 3>> /var/mail/anna 4>> /
 
 
 def reports(text):
-    witness.wait_until_succeeds(f"hotspare status > /run/status && grep -F '{text}' /run/status", timeout=90)
+    witness.wait_until_succeeds(f"hotspare status --json > /run/status && grep -F '{text}' /run/status", timeout=90)
 
 
 def clears(text):
-    witness.wait_until_succeeds(f"hotspare status > /run/status && ! grep -F '{text}' /run/status", timeout=90)
+    witness.wait_until_succeeds(f"hotspare status --json > /run/status && ! grep -F '{text}' /run/status", timeout=90)
 
 
 for node in (alpha, beta):

@@ -65,7 +65,7 @@ with subtest("the primary loses its power, and the other takes over while he is 
 with subtest("he is told why he is not served"):
     status, said = alpha.execute("runuser -u nobody -- hotspare status 2>&1")
     assert status == 75 and "connections here already" in said, said
-    witness.succeed("runuser -u nobody -- hotspare status | grep epoch")  # a voter tells everybody
+    witness.succeed("runuser -u nobody -- hotspare status --json | grep epoch")  # a voter tells everybody
 
 with subtest("a record that he writes is no event"):
     before = json.loads(alpha.succeed("hotspare events --json | tail -n 1"))

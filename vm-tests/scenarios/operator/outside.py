@@ -44,7 +44,7 @@ with subtest("wrong arguments"):
         says(alpha, command, 64, words)
 
 with subtest("missing rights"):
-    for command in ("hotspare switchover", "hotspare pause", "hotspare resume", "hotspare apply", "hotspare force --lost beta --reason 'gone for good'", "hotspare-lease hold jobs -- true"):
+    for command in ("hotspare switchover", "hotspare pause", "hotspare resume", "hotspare apply", "hotspare force --yes --lost beta --reason 'gone for good'", "hotspare-lease hold jobs -- true"):
         says(alpha, f"runuser -u nobody -- {command}", 77, "only root")
     says(alpha, "runuser -u nobody -- vip-claim 192.0.2.99/24 --interface eth1", 77, "CAP_NET")
     assert "primary     alpha" in alpha.succeed("runuser -u nobody -- hotspare status -v || true")

@@ -13,7 +13,7 @@ with subtest("force overrides the file, more than once"):
     witness.crash()
     alpha.wait_until_succeeds("hotspare status --json | jq -e 'all(.groups[].voters[]; .name == \"alpha\" or (.answering | not))'")
     alpha.wait_until_succeeds("grep -x 'frozen 1' /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.events")
-    t.assertIn("is read-only", alpha.succeed("hotspare force --lost beta --lost witness --reason 'the other site is destroyed'"))
+    t.assertIn("is read-only", alpha.succeed("hotspare force --yes --lost beta --lost witness --reason 'the other site is destroyed'"))
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x alpha", timeout=60)
     alpha.succeed("hotspare force --back beta; grep 'back beta' /etc/hotspare/cluster.kdl")
 

@@ -72,7 +72,7 @@ with subtest("every D-Bus method works with bounded capabilities"):
 
 with subtest("another machine refuses a request"):
     route_beta("HostName witness")
-    for command in ("push", "replace-node beta", "dissolve"):
+    for command in ("push", "replace-node beta", "dissolve --yes"):
         refused(command, "leads to another machine, witness")
     route_beta("")
     beta.succeed("cp -a /etc/hotspare/node.key /root; hotspare keygen --force")
@@ -112,5 +112,5 @@ with subtest("no command brings back a removed volume"):
         refused(command, "hotspare volume add data")
 
 with subtest("dissolve ignores an invalid file and restores the firewall's file"):
-    alpha.succeed(f"echo 'nonsense {{' >> {FILE}; hotspare dissolve", timeout=120)
+    alpha.succeed(f"echo 'nonsense {{' >> {FILE}; hotspare dissolve --yes", timeout=120)
     t.assertEqual(beta.succeed("cat /etc/nftables.conf"), RULES)

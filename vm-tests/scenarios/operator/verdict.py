@@ -18,6 +18,7 @@ def expect_no_failover(reason: str) -> None:
         t.assertIn('hotspare_grade{cluster="lab",group="default"} 1', node.succeed("hotspare metrics"))
         t.assertIn("no node would take over", node.succeed("hotspare what-if lost alpha"))
     witness.wait_until_fails("hotspare status --check")
+    witness.wait_until_fails("hotspare status")
 
 
 card = witness.root.parent / "card"

@@ -4,7 +4,7 @@
 # lab-unhealthy: without its volume, the group has one candidate
 from data_site import DATA, SETUP, DataSite, interrupt, refuse, run
 
-BOTH = f"{SETUP} --data {DATA} --data /srv/assets --size 40M --overwrite"
+BOTH = f"{SETUP} --data {DATA} --data /srv/assets --size 40M --overwrite --yes"
 
 site = DataSite(alpha, beta, witness)
 alpha.succeed("install -d -m 750 -o www-data /srv/assets; echo one > /srv/assets/page")

@@ -26,7 +26,7 @@ with subtest("Ctrl-C while the service fails on the new volume"):
 
 with subtest("Ctrl-C while the service starts on it"):
     site.require("")
-    signal_from(alpha, f"{ADD} --overwrite", "writing the configuration", "INT").succeed(f"mountpoint {DATA}")
+    signal_from(alpha, f"{ADD} --overwrite --yes", "writing the configuration", "INT").succeed(f"mountpoint {DATA}")
     alpha.wait_until_succeeds("hotspare status", timeout=90)
 
 with subtest("Ctrl-C during a restore still leaves a standby"):

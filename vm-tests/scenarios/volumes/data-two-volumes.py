@@ -5,8 +5,8 @@
 from data_site import DATA, SETUP, DataSite, interrupt, refuse, run
 
 FILE = "/etc/hotspare/cluster.kdl"
-ADD = "hotspare volume add files --data /srv/files --size 32M --overwrite"
-REMOVE = "hotspare volume remove files --discard"
+ADD = "hotspare volume add files --data /srv/files --size 32M --overwrite --yes"
+REMOVE = "hotspare volume remove files --discard --yes"
 
 site = DataSite(alpha, beta, witness)
 run(alpha, f"{SETUP} --data {DATA} --size 40M")

@@ -30,7 +30,7 @@ with subtest("a link, a directory with a mount point and a missing directory are
         t.assertIn(problem, alpha.fail(COMMAND.replace(DATA, f"/srv/{directory}")))
 
 with subtest("a command that is killed during the copy leaves the service running"):
-    alpha.succeed(f"systemd-run -q --unit=setup -p KillSignal=KILL sh -c '{COMMAND} --overwrite --verbose | (grep -m1 \"25%\\|[3-9][0-9]%\\|copying recent\"; kill -KILL 0)'")
+    alpha.succeed(f"systemd-run -q --unit=setup -p KillSignal=KILL sh -c '{COMMAND} --overwrite --yes --verbose | (grep -m1 \"25%\\|[3-9][0-9]%\\|copying recent\"; kill -KILL 0)'")
     alpha.wait_until_fails("systemctl is-active setup", timeout=300)
     alpha.succeed("test -e /var/lib/hotspare-volumes/data.migration; test ! -e /etc/hotspare/cluster.kdl")
     t.assertEqual(alpha.get_unit_property(UNIT, "MainPID"), pid)

@@ -73,7 +73,7 @@ with subtest("one volume is restored from a backup, and the other keeps its data
     t.assertEqual(alpha.succeed("cat /srv/files/file"), "one\ntwo\n")
 
 with subtest("both are removed, and the database continues in a local directory"):
-    volume(beta, "remove files --discard")
+    volume(beta, "remove files --discard --yes")
     volume(beta, "remove data")
     alpha.fail(f"mountpoint {DATA}", "mountpoint /srv/files")
     assert_no_commit_lost(client, alpha)

@@ -103,9 +103,9 @@ with subtest("the site of the two burns down under load, disks and all: what is 
     witness.fail("systemctl is-active cluster-lease.service cluster-primary.target")
 
 with subtest("an operator goes on with it: it is a past of the data, and everything that was flushed before its newest record is there"):
-    witness.succeed("hotspare force --lost alpha --lost beta --reason 'the site of the two has burned down'")
+    witness.succeed("hotspare force --yes --lost alpha --lost beta --reason 'the site of the two has burned down'")
     witness.wait_until_succeeds("(hotspare status -v || true) | grep 'its replica is not in sync'", timeout=60)
-    witness.succeed("hotspare force --volume data --reason 'the site of the two has burned down, with its disks'")
+    witness.succeed("hotspare force --yes --volume data --reason 'the site of the two has burned down, with its disks'")
     witness.wait_for_unit("cluster-up.service", timeout=120)
     newest = int(witness.succeed("lab-volume check /var/log/acknowledged 1"))
     nothing_is_lost(witness, newest - FLUSHED_EVERY - UNDER_WAY)

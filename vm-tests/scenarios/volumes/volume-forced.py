@@ -20,7 +20,7 @@ alpha.wait_until_succeeds("hotspare status", timeout=60)
 wait_writes(alpha)
 
 with subtest("where a copy that counts can lead there is nothing to force"):
-    assert "is primary for default and has" in beta.fail("hotspare force --volume data --reason 'I want to see what happens' 2>&1")
+    assert "is primary for default and has" in beta.fail("hotspare force --yes --volume data --reason 'I want to see what happens' 2>&1")
 
 with subtest("the standby is away, the primary goes on, and burns down with its disk"):
     beta.crash()
@@ -32,7 +32,7 @@ with subtest("the standby is away, the primary goes on, and burns down with its 
 with subtest("what is left does not lead by itself"):
     beta.start()
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync'", timeout=60)
-    assert "is too short" in beta.fail("hotspare force --volume data --reason fire 2>&1")
+    assert "is too short" in beta.fail("hotspare force --yes --volume data --reason fire 2>&1")
 
 with subtest("an operator takes it for the data, with a reason"):
     old = beta.succeed("hotspare-replicate status data --json | jq -r .generation").strip()
@@ -40,7 +40,7 @@ with subtest("an operator takes it for the data, with a reason"):
     other = beta.get_unit_property("other.service", "InvocationID")
     t.assertIn("(last in sync: alpha)", beta.succeed("hotspare force --volume data --dry-run"))
     beta.fail(f"grep abandon {FILE}")
-    beta.succeed("hotspare force --volume data --reason 'alpha has burned down with its disk'")
+    beta.succeed("hotspare force --yes --volume data --reason 'alpha has burned down with its disk'")
     written = beta.succeed(f"cat {FILE}").replace('"', "")  # KDL needs no quotes around a word, and a generation may look like one
     assert f"abandon {old} for=beta" in written, written
     beta.wait_for_unit("cluster-up.service", timeout=120)

@@ -66,7 +66,7 @@ with subtest("all copies go back to the backup: nobody leads before an operator 
     beta.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
     beta.wait_until_succeeds("hotspare-replicate status data | grep 'hotspare force --volume'", timeout=60)
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[] | select(.name == \"default\").holder == null'")
-    beta.succeed("hotspare force --volume data --reason 'back to the backup of last night'")
+    beta.succeed("hotspare force --yes --volume data --reason 'back to the backup of last night'")
     for node in (alpha, witness):
         node.copy_text(FILE, beta.succeed(f"cat {FILE}"))
         node.succeed("hotspare apply")

@@ -68,9 +68,9 @@ with subtest("it counts again with both, and leads with both"):
 with subtest("both copies that count are gone for good: an operator takes the others for the data, both of them"):
     beta.crash()
     alpha.start()
-    witness.fail("hotspare force --volume log --reason 'there is no copy here at all' 2>&1")
+    witness.fail("hotspare force --yes --volume log --reason 'there is no copy here at all' 2>&1")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync'", timeout=60)
-    said = alpha.succeed("hotspare force --volume log --reason 'beta has burned down with its disks'")
+    said = alpha.succeed("hotspare force --yes --volume log --reason 'beta has burned down with its disks'")
     assert "data, log: the replica on alpha is now authoritative" in said, said
     witness.copy_text("/etc/hotspare/cluster.kdl", alpha.succeed("cat /etc/hotspare/cluster.kdl"))
     witness.succeed("hotspare apply")

@@ -14,12 +14,12 @@ def refused(node, command, status, message):
 
 
 with subtest("nothing is forced that goes on by itself, and nobody is lost without a reason"):
-    refused(alpha, f"hotspare force --lost beta --lost witness {REASON}", 1, "there is nothing to force")
-    refused(alpha, "hotspare force --lost beta", 64, "--reason")
-    refused(alpha, "hotspare force --lost beta --reason gone", 64, "is too short")
-    refused(alpha, f"hotspare force --lost alpha {REASON}", 64, "this node")
-    refused(alpha, f"hotspare force --lost gamma {REASON}", 64, "is not a voter")
-    refused(alpha, f"runuser -u nobody -- hotspare force --lost beta {REASON}", 77, "only root")
+    refused(alpha, f"hotspare force --yes --lost beta --lost witness {REASON}", 1, "there is nothing to force")
+    refused(alpha, "hotspare force --yes --lost beta", 64, "--reason")
+    refused(alpha, "hotspare force --yes --lost beta --reason gone", 64, "is too short")
+    refused(alpha, f"hotspare force --yes --lost alpha {REASON}", 64, "this node")
+    refused(alpha, f"hotspare force --yes --lost gamma {REASON}", 64, "is not a voter")
+    refused(alpha, f"runuser -u nobody -- hotspare force --yes --lost beta {REASON}", 77, "only root")
     refused(alpha, "hotspare force --back beta", 64, "has not been declared lost")
 
 with subtest("two of three are gone: the survivor suspends its group, and nothing moves by itself"):
@@ -27,10 +27,10 @@ with subtest("two of three are gone: the survivor suspends its group, and nothin
     witness.crash()
     alpha.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF  alpha reaches 1 of 3 voters.*suspended'")
     alpha.wait_until_succeeds("! (hotspare status -v || true) | grep '(quorum)'")
-    refused(alpha, f"hotspare force --lost beta {REASON}", 1, "declare all lost nodes at once (--lost beta --lost witness)")
+    refused(alpha, f"hotspare force --yes --lost beta {REASON}", 1, "declare all lost nodes at once (--lost beta --lost witness)")
 
 with subtest("by an operator's word it goes on, in an epoch above all that the others may have seen"):
-    said = alpha.succeed(f"hotspare force --lost beta --lost witness {REASON}")
+    said = alpha.succeed(f"hotspare force --yes --lost beta --lost witness {REASON}")
     assert "Never start these nodes with their old disks" in said
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'epoch 42949672'")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")

@@ -87,7 +87,7 @@ with subtest("after a power cut it keeps its register, and does not vote with an
     t.assertEqual((register()["epoch"], register()["recorded"]), (epoch + 1, "beta"))
 
 with subtest("it leaves, and founds a new cluster"):
-    beta.succeed("hotspare dissolve", timeout=120)
+    beta.succeed("hotspare dissolve --yes", timeout=120)
     t.assertEqual(cloud.succeed(f"pgrep -c {PROCESSES}; find /etc/hotspare -name '*.register'"), "1\n")
     beta.succeed("hotspare setup alpha beta cloud --address 192.0.2.100/24 --unit nginx.service --outage-budget 8s", timeout=180)
     fail_over(beta, alpha)
