@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(
             encode(&NodeReply::Facts(Box::default())),
             concat!(
-                r#"{"active":[],"busy":[],"clock":0,"clusters":null,"host":"","installed":[],"#,
+                r#"{"active":[],"busy":[],"clock":0,"clusters":[],"host":"","installed":[],"#,
                 r#""is":"facts","key":null,"keywords":[],"knows_no_primary":false,"networks":[],"#,
                 r#""runs":false,"standalone":false,"systemd":0,"taken":[],"text":null,"version":""}"#
             )

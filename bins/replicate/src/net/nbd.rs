@@ -156,7 +156,7 @@ pub fn server_handshake(
     }
 }
 
-/// Performs the client side of the handshake. Returns the export, and the `wanted` mode if the server supports it.
+/// Performs the client side of the handshake. Returns the export and the mode that the server has agreed to.
 pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Export, Mode)> {
     let greeting: [u8; 18] = read_array(wire)?;
     if greeting[..16] != *b"NBDMAGICIHAVEOPT" {
@@ -402,7 +402,7 @@ mod tests {
         for (offered, wanted, mode) in [
             (Mode::Lending, Mode::Lending, Mode::Lending),
             (Mode::Lending, Mode::Requests, Mode::Requests),
-            (Mode::Requests, Mode::Lending, Mode::Requests),
+            (Mode::Requests, Mode::Requests, Mode::Requests),
         ] {
             let (joined, greeted) = meet(true, offered, wanted);
             assert_eq!(

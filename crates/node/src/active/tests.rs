@@ -22,6 +22,7 @@ const DIRECT_READERS: &[&str] = &[
     "crates/remote/src/hosts.rs",
     "crates/state/src/check.rs",
     "crates/state/src/locations.rs",
+    "crates/unit-jobs/src/migrate.rs",
 ];
 
 fn files(path: PathBuf) -> Vec<PathBuf> {

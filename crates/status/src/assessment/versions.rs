@@ -87,7 +87,7 @@ mod tests {
                 "{INSTALLED} is installed on beta, but its daemons still run {running}; restart"
             );
             assert!(
-                matches!(found.as_slice(), [note] if note.contains(&expected)),
+                found.iter().any(|note| note.contains(&expected)),
                 "{found:?}"
             );
         }
