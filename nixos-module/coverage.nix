@@ -118,7 +118,7 @@ let
           Put their modules into one group.'')
     );
 
-  warnings =
+  findings =
     name: group:
     let
       option = "services.hotspare.groups.${name}";
@@ -319,114 +319,123 @@ let
           )
         );
     in
-    optional (ungated ++ unreplicated != [ ]) (
-      lib.concatStringsSep "\n" (
-        [ "${option}.services covers only a part of its services." ]
-        ++ ifAny ungated (units: "These units are not restricted to the primary: ${commas units}.")
-        ++ ifAny unreplicated (
-          paths: "This state is not on a volume, so a failover loses it: ${commas paths}."
+    {
+      # These predict lost data or two active nodes.
+      errors =
+        optional (ungated ++ unreplicated != [ ]) (
+          lib.concatStringsSep "\n" (
+            [ "${option}.services covers only a part of its services." ]
+            ++ ifAny ungated (units: "These units are not restricted to the primary: ${commas units}.")
+            ++ ifAny unreplicated (
+              paths: "This state is not on a volume, so a failover loses it: ${commas paths}."
+            )
+            ++ [ "To include them, add: ${addModules (filter inventory.exists group.services)}" ]
+            ++ [ "If that is intended, add: ${exclude (ungated ++ unreplicated)}" ]
+          )
         )
-        ++ [ "To include them, add: ${addModules (filter inventory.exists group.services)}" ]
-        ++ [ "If that is intended, add: ${exclude (ungated ++ unreplicated)}" ]
-      )
-    )
-    ++ ifAny uncertain (paths: ''
-      ${option}: its services refer to ${commas paths}, which each node has for itself.
-      To replicate them, add these paths, or the directories of those that are files: ${
-        lib.optionalString (group.modules == [ ]) "${addModules group.services} "
-      }${stateOption} = ${nixList paths};${lib.optionalString (lib.any (lib.hasInfix " ") paths) "\nA mount point cannot contain spaces, so rename such a directory or add its parent instead."}
-      If you provide them on every node, as with secrets, or they hold no data, add: ${exclude paths}'')
-    ++
-      ifAny
-        (filter (path: !isWithinAny (filter (isWithinAny (state.withAliases mounts)) group.exclude) path) (
-          state.localMountsIn mounts
-        ))
-        (paths: ''
-          ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
-          Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
-    ++ ifAny treesAboveState (trees: ''
-      ${option} would store ${commas (lib.attrNames binds)} inside ${commas trees}, which a service shares or whose permissions it changes recursively.
-      Set ${option}.stateVolume to a volume that is mounted elsewhere.'')
-    ++ ifAny earlyBinds (paths: ''
-      ${option}: ${commas paths} would be mounted from its state at boot, when the volume is not mounted.
-      Remove these entries from fileSystems or systemd.mounts. Use the original path, or `binds` of the volume.'')
-    ++
-      ifAny (filter (isWithinAny (topology.mountPointsOf group)) hotspareAnalysis.replicaDirectories)
-        (paths: ''
-          ${option}: its storage would hide the data of a replica in ${commas paths}.
-          Mount it elsewhere.'')
-    ++ ifAny namedVolumes (volumes: ''
-      ${option}: the container engine keeps ${commas volumes} on each node, so a failover loses that data.
-      Move the data to directories such as /var/lib/NAME and mount those instead. If each node may have its own, add: ${exclude volumes}'')
-    ++ ifAny (lib.attrNames derived.pathsOfJobs) (jobs: ''
-      ${option}: these jobs move with the group, but their own state does not: ${commas jobs}.
-      To replicate it, add: ${addModules jobs}
-      If each node may have its own, add: ${exclude (sortedSet (lib.concatLists (lib.attrValues derived.pathsOfJobs)))}'')
-    ++ ifAny expected.unmountable (paths: ''
-      ${option}: its services can write to ${commas paths}, which is not replicated, so a failover loses that data.
-      Configure a directory below /var/lib or /srv instead. If each node may have its own, add: ${exclude paths}'')
-    ++
-      map
-        (module: ''
-          ${option}: cannot determine where ${module} keeps its state.
-          Add its directories, or an empty list if it has none: ${option}.state.${lib.strings.escapeNixString module} = [ ];'')
-        unknown
-    ++ concatAttrs (
-      unit:
-      { variable, value }:
-      optional
-        (
-          group.hostName == null
-          && elem unit members.units
-          && inventory.valuesOf unit (it: it.environment.${variable} or "") == [ ]
-        )
-        ''
-          ${option}: ${unit} names its data after the host, so it would start empty on another node.
-          Export any existing data, and add: systemd.services.${inventory.stemOf unit}.environment.${variable} = "${value}";''
-    ) exceptions.hostBound
-    ++ optional (derived.units != [ ] && derived.started == [ ] && group.services == [ ]) ''
-      ${option}: none of the units of its modules is enabled.
-      Add those that should start: ${option}.modules = ${nixList derived.members.services};''
-    ++ concatAttrs (
-      unit: cgroup:
-      optional (elem unit members.units && !elem cgroup group.exclude) ''
-        ${option}: ${unit} starts its guests outside the group's slice, so they keep running when the node loses its lease.
-        Place every guest in cluster-${name}.slice as hotspare.kdl(5) describes, and then add: ${exclude [ cgroup ]}''
-    ) exceptions.guestGroups
-    ++ concatAttrs (
-      job: pathsOption:
-      ifAny (skippedBy job) (paths: ''
-        ${option}: ${job} does not cross file systems, so its backups omit ${commas paths}.
-        Add: ${pathsOption} = ${nixList paths};'')
-    ) (removeAttrs exceptions.oneFileSystemJobs expected.excluded)
-    ++ concatAttrs (
-      source: tree:
-      optional (hasStorage && lib.any (it: expected.isMentionedIn it.text) (settings.definedIn [ tree ]))
-        ''
-          ${option}: ${source} refers to its state, which is not mounted during activation at boot or on a standby.
-          Create or link these files with systemd.tmpfiles.rules, which are applied after mounting.''
-    ) exceptions.activationOptions
-    ++ concatMap (
-      file:
-      ifAny (neighboursIn file) (units: ''
-        ${option}: ${file} both declares and enables a module, so its other services have joined the group: ${commas units}.
-        If that is intended, add: ${option}.modules = ${nixList units};
-        To keep them on every node, add: ${exclude units}'')
-    ) derived.members.files
-    ++
-      map
-        (user: ''
-          ${option}: each node allocates its own subordinate IDs for ${user}, so its containers may lose access to their files after a failover.
-          Set users.users.${lib.strings.escapeNixString user}.subUidRanges and subGidRanges on all candidates to its ranges in the primary's /etc/subuid and /etc/subgid, and disable autoSubUidGidRange.'')
-        (lib.optionals hasStorage rootlessUsers)
-    ++
-      ifAny
-        (lib.optionals (hasStorage && (binds != { } || expected.directories != expected.unmounted)) (
-          floating "users" "uid" ++ floating "groups" "gid"
-        ))
-        (ids: ''
-          ${option}: some accounts that use its storage have no fixed ID, so they may lose access to their files after a failover.
-          Set ${commas ids} to the same number on all candidates.'');
+        ++
+          ifAny
+            (filter (path: !isWithinAny (filter (isWithinAny (state.withAliases mounts)) group.exclude) path) (
+              state.localMountsIn mounts
+            ))
+            (paths: ''
+              ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
+              Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
+        ++
+          ifAny (filter (isWithinAny (topology.mountPointsOf group)) hotspareAnalysis.replicaDirectories)
+            (paths: ''
+              ${option}: its storage would hide the data of a replica in ${commas paths}.
+              Mount it elsewhere.'')
+        ++ ifAny namedVolumes (volumes: ''
+          ${option}: the container engine keeps ${commas volumes} on each node, so a failover loses that data.
+          Move the data to directories such as /var/lib/NAME and mount those instead. If each node may have its own, add: ${exclude volumes}'')
+        ++ ifAny expected.unmountable (paths: ''
+          ${option}: its services can write to ${commas paths}, which is not replicated, so a failover loses that data.
+          Configure a directory below /var/lib or /srv instead. If each node may have its own, add: ${exclude paths}'')
+        ++ concatAttrs (
+          unit:
+          { variable, value }:
+          optional
+            (
+              group.hostName == null
+              && elem unit members.units
+              && inventory.valuesOf unit (it: it.environment.${variable} or "") == [ ]
+            )
+            ''
+              ${option}: ${unit} names its data after the host, so it would start empty on another node.
+              Export any existing data, and add: systemd.services.${inventory.stemOf unit}.environment.${variable} = "${value}";''
+        ) exceptions.hostBound
+        ++ concatAttrs (
+          unit: cgroup:
+          optional (elem unit members.units && !elem cgroup group.exclude) ''
+            ${option}: ${unit} starts its guests outside the group's slice, so they keep running when the node loses its lease.
+            Place every guest in cluster-${name}.slice as hotspare.kdl(5) describes, and then add: ${exclude [ cgroup ]}''
+        ) exceptions.guestGroups;
+
+      warnings =
+        ifAny uncertain (paths: ''
+          ${option}: its services refer to ${commas paths}, which each node has for itself.
+          To replicate them, add these paths, or the directories of those that are files: ${
+            lib.optionalString (group.modules == [ ]) "${addModules group.services} "
+          }${stateOption} = ${nixList paths};${lib.optionalString (lib.any (lib.hasInfix " ") paths) "\nA mount point cannot contain spaces, so rename such a directory or add its parent instead."}
+          If you provide them on every node, as with secrets, or they hold no data, add: ${exclude paths}'')
+        ++ ifAny treesAboveState (trees: ''
+          ${option} would store ${commas (lib.attrNames binds)} inside ${commas trees}, which a service shares or whose permissions it changes recursively.
+          Set ${option}.stateVolume to a volume that is mounted elsewhere.'')
+        ++ ifAny earlyBinds (paths: ''
+          ${option}: ${commas paths} would be mounted from its state at boot, when the volume is not mounted.
+          Remove these entries from fileSystems or systemd.mounts. Use the original path, or `binds` of the volume.'')
+        ++ ifAny (lib.attrNames derived.pathsOfJobs) (jobs: ''
+          ${option}: these jobs move with the group, but their own state does not: ${commas jobs}.
+          To replicate it, add: ${addModules jobs}
+          If each node may have its own, add: ${exclude (sortedSet (lib.concatLists (lib.attrValues derived.pathsOfJobs)))}'')
+        ++
+          map
+            (module: ''
+              ${option}: cannot determine where ${module} keeps its state.
+              Add its directories, or an empty list if it has none: ${option}.state.${lib.strings.escapeNixString module} = [ ];'')
+            unknown
+        ++ optional (derived.units != [ ] && derived.started == [ ] && group.services == [ ]) ''
+          ${option}: none of the units of its modules is enabled.
+          Add those that should start: ${option}.modules = ${nixList derived.members.services};''
+        ++ concatAttrs (
+          job: pathsOption:
+          ifAny (skippedBy job) (paths: ''
+            ${option}: ${job} does not cross file systems, so its backups omit ${commas paths}.
+            Add: ${pathsOption} = ${nixList paths};'')
+        ) (removeAttrs exceptions.oneFileSystemJobs expected.excluded)
+        ++ concatAttrs (
+          source: tree:
+          optional (hasStorage && lib.any (it: expected.isMentionedIn it.text) (settings.definedIn [ tree ]))
+            ''
+              ${option}: ${source} refers to its state, which is not mounted during activation at boot or on a standby.
+              Create or link these files with systemd.tmpfiles.rules, which are applied after mounting.''
+        ) exceptions.activationOptions
+        ++ concatMap (
+          file:
+          ifAny (neighboursIn file) (units: ''
+            ${option}: ${file} both declares and enables a module, so its other services have joined the group: ${commas units}.
+            If that is intended, add: ${option}.modules = ${nixList units};
+            To keep them on every node, add: ${exclude units}'')
+        ) derived.members.files
+        ++
+          map
+            (user: ''
+              ${option}: each node allocates its own subordinate IDs for ${user}, so its containers may lose access to their files after a failover.
+              Set users.users.${lib.strings.escapeNixString user}.subUidRanges and subGidRanges on all candidates to its ranges in the primary's /etc/subuid and /etc/subgid, and disable autoSubUidGidRange.'')
+            (lib.optionals hasStorage rootlessUsers)
+        ++
+          ifAny
+            (lib.optionals (hasStorage && (binds != { } || expected.directories != expected.unmounted)) (
+              floating "users" "uid" ++ floating "groups" "gid"
+            ))
+            (ids: ''
+              ${option}: some accounts that use its storage have no fixed ID, so they may lose access to their files after a failover.
+              Set ${commas ids} to the same number on all candidates.'');
+    };
+  allFindings = topology.concatLocalGroups (
+    name: group: optional (group.modules ++ group.services != [ ]) (findings name group)
+  );
 in
 {
   config = lib.mkIf cfg.enable {
@@ -440,9 +449,8 @@ in
           topology.concatLocalGroups (
             name: group: if group.modules == [ ] then unusedOptions name group else errors name group
           )
+          ++ concatMap (it: it.errors) allFindings
         );
-    warnings = topology.concatLocalGroups (
-      name: group: lib.optionals (group.modules ++ group.services != [ ]) (warnings name group)
-    );
+    warnings = concatMap (it: it.warnings) allFindings;
   };
 }
