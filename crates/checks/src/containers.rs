@@ -75,6 +75,22 @@ fn split(command: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
+/// Checks whether a unit's commands, or the scripts that they name, use a container engine.
+pub fn runs_containers(unit: &Unit) -> bool {
+    let engines = [
+        "docker",
+        "docker-compose",
+        "nerdctl",
+        "podman",
+        "podman-compose",
+    ];
+    let commands = start_commands(unit);
+    let mut lines = commands
+        .iter()
+        .flat_map(|it| with_scripts(it, SCRIPT_DEPTH));
+    lines.any(|it| CommandLine::parse(&it).has(&engines))
+}
+
 /// Reports a workload that escapes the slice as bad, and one whose placement cannot be determined as a warning.
 pub fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Report) {
     let slice = format!("cluster-{}.slice", group.name);
@@ -353,6 +369,19 @@ mod tests {
                 expected,
                 "{body}"
             );
+        }
+    }
+
+    #[test]
+    fn a_container_engine_is_found_in_a_start_script() {
+        let script = tempfile::NamedTempFile::new().unwrap();
+        let unit = parse_unit(&format!("ExecStart=argv[]={}", script.path().display()));
+        for (body, expected) in [
+            ("exec /usr/bin/docker compose up", true),
+            ("# podman run web\nexec /opt/web", false),
+        ] {
+            std::fs::write(script.path(), format!("#!/bin/sh\n{body}\n")).unwrap();
+            assert_eq!(runs_containers(&unit), expected, "{body}");
         }
     }
 

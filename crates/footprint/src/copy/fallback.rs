@@ -3,6 +3,7 @@
 use super::{Contents, fill, is_copyable, plan};
 use crate::{load, save, versions};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_checks::containers::runs_containers;
 use hotspare_config::Group;
 use hotspare_protocol::footprint::{Replacement, Tree};
 use hotspare_volume_steps::scope::LocalScope;
@@ -69,10 +70,12 @@ impl WorkingSet {
         scope: &LocalScope,
     ) -> io::Result<bool> {
         let programs = versions::programs(group, scope);
-        // A copied program returns together with its files, so only data that it may have migrated is at risk.
-        let has_data = !group.data_units().is_empty() || group.replica.is_some();
-        Ok(programs != self.programs
-            || has_data && steps.iter().any(|step| programs.contains(&step.path))
+        // A copied program returns together with its files, so only data that it may have migrated is at risk. Any file
+        // can name a container's image.
+        let selects_program = steps.iter().any(|step| programs.contains(&step.path))
+            || versions::units(group).iter().any(|it| runs_containers(it));
+        Ok(!self.programs.is_subset(&programs)
+            || group.has_data() && selects_program
             || !versions::differences(&self.tree.versions, scope)?.is_empty())
     }
 }
