@@ -17,6 +17,9 @@ DATA = "/srv/data"
 BACKING = "/var/lib/hotspare-volumes/data.img"
 SETUP = "hotspare setup alpha beta witness --witness witness --unit app.service"
 
+# The data stays on each node until a test adds a volume.
+SETUP_WITHOUT_VOLUME = f"{SETUP} --exclude {DATA}"
+
 DEVICE_FILES = {
     "etc/tmpfiles.d/devices.conf": "c /dev/fuse 0600 - - - 10:229\nc /dev/loop-control 0600 - - - 10:237\nd /dev/hotspare\n"
     + "".join(f"b /dev/loop{number} 0600 - - - 7:{number}\n" for number in range(64)),

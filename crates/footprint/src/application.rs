@@ -3,7 +3,8 @@
 use super::databases::{is_database, running_services, sockets};
 use super::files::{FILES_MAX, Survey, add_roots};
 use super::hints::{self, Hints};
-use super::{choice, places, preview, versions};
+use super::learned::search_data;
+use super::{choice, load, places, preview, versions};
 use hotspare_address::servers::{self, Endpoint, Server};
 use hotspare_bus::Unit;
 use hotspare_checks::dependencies;
@@ -12,7 +13,7 @@ use hotspare_checks::units::does_nothing;
 use hotspare_config::is_own_unit;
 use hotspare_node::{node, slice};
 use hotspare_os::known_services::{HOST_PORTS, is_host_service};
-use hotspare_protocol::footprint::{Application, Part, Roots};
+use hotspare_protocol::footprint::{Accepted, Application, Part, Roots};
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::declared_files;
@@ -21,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Unrelated services run as these users.
 const SHARED_USERS: [&str; 6] = ["", "root", "daemon", "nobody", "www-data", "apache"];
@@ -71,10 +73,15 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
         all
     };
     let (mut own, mut taken) = (given.to_vec(), Vec::new());
+    let mut accepted = BTreeSet::new();
     for group in node::config().map(|it| it.groups).unwrap_or_default() {
+        let is_own = group.units.iter().any(|it| given.contains(it));
+        if is_own {
+            accepted.extend(load::<Accepted>(&group, "accepted")?.data);
+        }
         taken.extend(group.standby_units.clone());
         taken.extend(group.replica.map(|it| it.unit));
-        match group.units.iter().any(|it| given.contains(it)) {
+        match is_own {
             true => own.extend(group.units),
             false => taken.extend(with_members(&group.units)),
         }
@@ -109,7 +116,8 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
         }
     }
 
-    let data = machine.state_directories(&parts);
+    let mut data = machine.state_directories(&parts);
+    data.retain(|_, it| !accepted.contains(&it.name));
     let copied = match copies {
         true => machine.copied_paths(&parts)?,
         false => Vec::new(),
@@ -253,7 +261,7 @@ impl<'a> Machine<'a> {
         }
     }
 
-    /// Returns another service of the application. Databases that nothing is seen to use come last.
+    /// Returns another service of the application. A web application may use a database unseen, so those come last.
     fn next_part(&self, parts: &[&Service]) -> Option<(&Service, Part)> {
         let others = || {
             let all = self.services.iter();
@@ -263,8 +271,9 @@ impl<'a> Machine<'a> {
             let reason = parts.iter().find_map(|part| self.relation(part, other))?;
             Some((other, Part::new(&other.name, Some(reason))))
         });
+        let is_web = |it: &&Service| self.listens_on(it, &WEB_PORTS) || it.name.starts_with("php");
         related.or_else(|| {
-            let database = others().find(|it| is_database(&it.unit))?;
+            let database = others().find(|it| is_database(&it.unit) && parts.iter().any(is_web))?;
             let reason = "it is a local database in no group, and may be used only during requests";
             let mut part = Part::new(&database.name, Some(reason.into()));
             part.is_guess = true;
@@ -329,6 +338,7 @@ impl<'a> Machine<'a> {
                 for directory in directories {
                     let mut part = Part::new(&directory.to_string_lossy(), Some(reason.clone()));
                     part.user = Some(name.clone());
+                    part.has_data = !search_data(&directory, Duration::MAX, self.scope).is_empty();
                     found.entry(directory).or_insert(part);
                 }
             };
@@ -337,6 +347,12 @@ impl<'a> Machine<'a> {
             }
             for directory in writable.into_iter().chain(used) {
                 add(directory, format!("{name} writes there"));
+            }
+            for directory in self.uncopied_content(part) {
+                add(
+                    directory,
+                    format!("{name} serves it, and it cannot be copied"),
+                );
             }
             if let Some(home) = self.home(part) {
                 add(home, format!("it belongs to the home of {name}"));
@@ -352,6 +368,18 @@ impl<'a> Machine<'a> {
             !is_nested && !is_foreign && path.is_dir() && (is_home || places::can_replicate(path))
         });
         found
+    }
+
+    /// Returns the sites of a service that are too large to be copied, or that another user than root can change.
+    fn uncopied_content(&self, part: &Service) -> Vec<PathBuf> {
+        let roots = part.hints.roots.keys().map(Path::new);
+        let sites = roots.filter(|it| places::is_below(it, &places::SITES));
+        sites
+            .filter_map(|it| self.scope.resolve(it, &mut Vec::new()))
+            .filter(|it| it.is_dir() && places::can_replicate(it))
+            .filter(|it| !choice::is_static(&it.to_string_lossy(), self.scope))
+            .filter_map(|it| places::data_directory(&it, &self.scope.excluded))
+            .collect()
     }
 
     /// Returns the home directory of a service's own user, if that user owns it.

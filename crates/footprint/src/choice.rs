@@ -101,7 +101,7 @@ pub fn sync_paths(
 }
 
 /// Checks whether `path` has a few programs or pages that the service cannot write to.
-fn is_static(path: &str, scope: &LocalScope) -> bool {
+pub fn is_static(path: &str, scope: &LocalScope) -> bool {
     let is_fixed =
         |it: std::fs::Metadata| it.uid() == 0 && (it.is_symlink() || it.mode() & 0o022 == 0);
     let listing = tree::list(&[path.into()], scope);

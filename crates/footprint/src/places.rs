@@ -10,6 +10,8 @@ pub const CONFIGURATION_EXTENSIONS: [&str; 10] = [
 ];
 /// Where administrators put programs and content that no package provides.
 const CONTENT: [&str; 4] = ["/opt", "/srv", "/usr/local", "/var/www"];
+/// The part of them that servers hand out.
+pub const SITES: [&str; 2] = ["/srv", "/var/www"];
 /// The last words in the names of notes, and of files that an administrator has taken out of use.
 const SPARE_WORDS: [&str; 8] = [
     "copy", "disabled", "dist", "example", "md", "off", "sample", "unused",

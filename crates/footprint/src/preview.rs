@@ -3,13 +3,13 @@
 use super::files::{Survey, add_roots};
 use super::hints::{self, Hints};
 use super::learned::{search_data, written_directories};
-use super::{activity, choice, places};
+use super::{activity, choice, load, places};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
 use hotspare_node::{slice, units};
 use hotspare_os::cmd;
 use hotspare_os::{prelude::*, process};
-use hotspare_protocol::footprint::Preview;
+use hotspare_protocol::footprint::{Accepted, Preview};
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::declared_files;
@@ -74,6 +74,10 @@ pub fn gather(
     preview
         .sync_paths
         .retain(|path| !written().any(|it| Path::new(it).starts_with(path)));
+    let accepted: Accepted = load(group, "accepted")?;
+    for directories in [&mut preview.data, &mut preview.writable] {
+        directories.retain(|path, _| !accepted.data.contains(path));
+    }
     if !mounts.is_empty() {
         preview
             .warnings

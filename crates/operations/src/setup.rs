@@ -10,6 +10,7 @@ mod findings;
 mod group;
 mod keepalived;
 mod layout;
+mod leftovers;
 mod options;
 mod pair;
 mod probes;
@@ -158,8 +159,10 @@ fn create(
 
     let groups = options.groups_in(&config).filter(|group| !group.is_lock());
     let findings: Vec<_> = groups
-        .map(|group| Findings::gather(&draft, group, &all, migration.as_ref(), preparation))
+        .map(|group| Findings::gather(&draft, group, &all, migration.as_ref(), options))
         .collect();
+    let unreplicated = findings.iter().flat_map(Findings::unreplicated);
+    options.leftovers.ensure_none(args, unreplicated)?;
     let mut warnings = Vec::from_iter(findings.iter().map(Findings::summary));
     warnings.dedup();
     let summary = render_plan(options, &plan, &all, existing.is_some())

@@ -176,6 +176,9 @@ pub struct Part {
     pub user: Option<String>,
     /// Nothing shows that the application uses this database.
     pub is_guess: bool,
+    /// The directory has files that a failover would leave behind.
+    #[serde(default)]
+    pub has_data: bool,
 }
 
 impl Part {
@@ -185,6 +188,7 @@ impl Part {
             reason,
             user: None,
             is_guess: false,
+            has_data: false,
         }
     }
 }

@@ -1,9 +1,9 @@
-# `setup` names the database, proxy, timer and data of an application. What a script leaves out is reported, and costs one command.
+# `setup` names the database, proxy, timer and data of an application. What a script excludes is reported, and costs one command.
 # lab-packages: openssh-server rsync e2fsprogs libnbd-bin fuse3 jq postgresql
 # lab-slow: yes
 import re
 
-from data_site import SETUP, DataSite, refuse, run
+from data_site import SETUP_WITHOUT_VOLUME, DataSite, refuse, run
 from fixtures.manual import procedure
 from nspawn import sh
 
@@ -24,7 +24,7 @@ for node in (alpha, beta):
     # overlayfs cannot rename the directories of its lower layers.
     sh("sh", "-ec", "cp -a $0 $0.copy; rm -r $0; mv $0.copy $0", f"{node.root}/var/lib/postgresql")
 site = DataSite(alpha, beta, witness)
-run(alpha, SETUP)
+run(alpha, SETUP_WITHOUT_VOLUME)
 for path, text in FILES.items():
     alpha.copy_text(path, text)
 alpha.wait_until_succeeds("pg_isready")
@@ -46,7 +46,7 @@ def proposal(output):
 
 with subtest("the proposal has every part in order, and a dry run changes nothing"):
     rows(alpha)
-    command = proposal(run(alpha, f"{NODES} --group shop --unit shop.service --dry-run"))
+    command = proposal(alpha.fail(f"{NODES} --group shop --unit shop.service --dry-run"))
     t.assertIn(f"--unit {DATABASE} --unit shop.service --unit report.timer --data /home/shop --data /var/lib/postgresql", command)
     beta.fail("id shop")
 
@@ -56,16 +56,16 @@ with subtest("the proposal finds an idle SQLite file, an application in a login 
     for name, settings, directory in [("kuma", "", "/opt/kuma"), ("blog", "User=deploy", "/home/deploy/app")]:
         alpha.copy_text(f"/etc/systemd/system/{name}.service", f"[Service]\n{settings}\nWorkingDirectory={directory}\nExecStart=sleep infinity\n")
         alpha.succeed(f"systemctl start {name}")
-        command = proposal(run(alpha, f"{NODES} --group {name} --unit {name} --dry-run"))
+        command = proposal(alpha.execute(f"{NODES} --group {name} --unit {name} --dry-run")[1])
         t.assertRegex(command, f"--unit {name}.service.* --data {directory}( |$)")
         alpha.succeed(f"systemctl stop {name}")
     command = proposal(alpha.fail(f"{NODES} --group db --unit postgresql.service --dry-run"))
     t.assertIn(f"--unit {DATABASE} ", command)
     t.assertNotIn("postgresql.service", command)
 
-with subtest("a script gets what it asks for, with the missing account, and restarts the service once"):
+with subtest("a script can exclude the database, gets the missing account, and restarts the service once"):
     starts = "journalctl -q -u shop -g Started | wc -l"
-    output = run(alpha, f"{NODES} --group shop --unit shop.service --data /home/shop --size 40M")
+    output = run(alpha, f"{NODES} --group shop --unit shop.service --data /home/shop --size 40M --exclude {DATABASE}")
     log.info(output)
     t.assertEqual(int(alpha.succeed(starts)), 2)
     t.assertEqual(alpha.succeed("getent passwd shop | cut -d: -f1,3,6,7"), beta.succeed("getent passwd shop | cut -d: -f1,3,6,7"))

@@ -19,7 +19,7 @@ ExecStart=/usr/local/bin/storefront
 }
 COMMAND = (
     f"{SETUP} --unit shop.socket --unit shop.service --unit nginx.service --address 192.0.2.100/24 --outage-budget 8s"
-    f" --data {DATA} --size 40M --probe 'http://127.0.0.1/who timeout=5s' --uplink '192.0.2.4 timeout=5s'"
+    f" --data {DATA} --exclude /var/lib/orders --size 40M --probe 'http://127.0.0.1/who timeout=5s' --uplink '192.0.2.4 timeout=5s'"
 )
 SITE = "/etc/nginx/conf.d/shop.conf"
 REQUEST = "/var/lib/hotspare-footprint/request"
@@ -58,10 +58,10 @@ alpha.succeed(
 
 with subtest("the plan has every finding, and a dry run changes nothing"):
     refuse(alpha, f"{COMMAND} --probe localhost:80", "invalid --probe")
+    refuse(alpha, COMMAND.replace("--exclude /var/lib/orders", ""), "shop.service uses /var/lib/orders")
     plan = run(alpha, f"{COMMAND} --dry-run")
     log.info(plan)
     for finding in (
-        "shop.service has data in /var/lib/orders,",
         "add --data /var/lib/invoices,",
         "beta lacks /etc/keys/shop.pem",
         "beta lacks /opt/theme",

@@ -21,7 +21,7 @@ rm -f /etc/apt/sources.list.d/*
 echo 'deb [trusted=yes] file:/srv/debs ./' > /etc/apt/sources.list
 echo 'Unattended-Upgrade::Origins-Pattern { "origin=lab"; };' > /etc/apt/apt.conf.d/60lab
 apt-get update"""
-SETUP = "hotspare setup alpha beta witness --witness witness --name shop --address 192.0.2.100/24 " + " ".join(f"--unit {unit}" for unit in UNITS)
+SETUP = "hotspare setup alpha beta witness --witness witness --name shop --address 192.0.2.100/24 --exclude /var/lib/postgresql --exclude /srv/box " + " ".join(f"--unit {unit}" for unit in UNITS)
 
 start_all()
 logins(alpha, beta, witness)

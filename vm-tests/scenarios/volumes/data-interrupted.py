@@ -1,12 +1,12 @@
 # Ctrl-C and a lost terminal do not keep a command from reversing a change after which the service does not start.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
-from data_site import DATA, SETUP, DataSite, run
+from data_site import DATA, SETUP_WITHOUT_VOLUME, DataSite, run
 
 ADD = f"hotspare volume add data --data {DATA} --size 40M"
 site = DataSite(alpha, beta, witness)
 beta.succeed(f"mkdir {DATA}")
-run(alpha, SETUP)
+run(alpha, SETUP_WITHOUT_VOLUME)
 
 
 def signal_from(node, command, line, signal):

@@ -1,12 +1,12 @@
 # A standby that reboots while its group gets the first volume does not take over with its own directory.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
-from data_site import DATA, SETUP, DataSite, run
+from data_site import DATA, SETUP_WITHOUT_VOLUME, DataSite, run
 
 ADD = f"hotspare volume add data --data {DATA} --size 40M"
 site = DataSite(alpha, beta, witness)
 beta.succeed(f"mkdir {DATA}")
-run(alpha, SETUP)
+run(alpha, SETUP_WITHOUT_VOLUME)
 
 with subtest("the standby loses power during a long last pass"):
     alpha.copy_text("/usr/local/bin/rsync", '#!/bin/sh\nsystemctl -q is-active app || { touch /run/last; until [ -e /run/go ]; do sleep 0.2; done; }\nexec /usr/bin/rsync "$@"\n')

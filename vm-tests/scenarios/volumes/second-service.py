@@ -1,7 +1,7 @@
 # setup adds services to a running cluster whose candidates have different uids, and the standby runs them on their data.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
-from data_site import SETUP, DataSite, refuse, run
+from data_site import SETUP, SETUP_WITHOUT_VOLUME, DataSite, refuse, run
 
 NODES = "hotspare setup alpha beta witness --witness witness --outage-budget 10s"
 BROKER = f"{NODES} --group broker --unit broker.service --data /srv/broker --size 40M"
@@ -28,7 +28,7 @@ for node, order, uid in ((alpha, "broker other", 401), (beta, "other broker", 40
         f"useradd --system --uid {uid} --gid nogroup --home-dir /var/lib/queue helper; install -d -o helper /var/lib/queue/state",
         "touch /etc/broker/secret; install -m 2755 -g broker /bin/true /usr/local/bin/submit; systemctl start broker",
     )
-run(alpha, SETUP)
+run(alpha, SETUP_WITHOUT_VOLUME)
 first = alpha.succeed("systemctl show -P InvocationID app")
 
 with subtest("a second service needs a group of its own"):
@@ -55,10 +55,10 @@ with subtest("the checks name different ids, an account in use and data that is 
         plan = run(alpha, f"{BROKER} --align-ids {option} --dry-run")
         t.assertIn("/srv/broker/db/node@alpha is named after the host", plan)
         t.assertNotIn("will stay behind", plan)
-    t.assertIn("add --data /srv/broker,", run(alpha, f"{NODES} --group broker --unit broker.service --dry-run"))
+    refuse(alpha, f"{NODES} --group broker --unit broker.service --dry-run", "--data /srv/broker")
     for node in (alpha, beta):
         node.copy_text("/etc/systemd/system/queue.target", "[Unit]\nWants=broker.service\n")
-    t.assertIn("broker.service has data in /srv/broker,", run(alpha, f"{NODES} --group broker --unit queue.target --dry-run"))
+    refuse(alpha, f"{NODES} --group broker --unit queue.target --dry-run", "broker.service uses /srv/broker")
     for node in (alpha, beta):
         node.succeed("rm /etc/systemd/system/queue.target")
     t.assertNotEqual(alpha.succeed("id broker"), beta.succeed("id broker"))

@@ -22,7 +22,7 @@ def switch_to(node):
 
 start_all()
 prepare(alpha, beta, witness)
-alpha.succeed(f"{SETUP} --witness witness")
+alpha.succeed(f"{SETUP} --witness witness --exclude {DATA}")
 # The runner gives virtual machines this budget when it writes the configuration itself.
 alpha.succeed("""sed -i '/^group/a outage-budget "6s"' /etc/hotspare/cluster.kdl; hotspare push""")
 start_writer(client)

@@ -1,6 +1,6 @@
-//! The warnings in the plan of `setup`. Confirming the plan accepts the data and the differences that they name.
+//! The warnings in the plan of `setup`. Confirming the plan accepts the differences that they name.
 
-use super::FactsByNode;
+use super::{FactsByNode, SetupOptions};
 use hotspare_cluster::migration::Migration;
 use hotspare_config::Group;
 use hotspare_daemon::{shell_quote, strip_controls};
@@ -17,6 +17,8 @@ pub struct Findings<'a> {
     draft: &'a str,
     group: &'a Group,
     warnings: Vec<String>,
+    /// The directories with data outside the volumes, each with its unit.
+    data: BTreeMap<String, String>,
     accepted: Accepted,
     suspension_obstacle: Option<String>,
 }
@@ -28,12 +30,14 @@ impl<'a> Findings<'a> {
         group: &'a Group,
         all: &FactsByNode,
         migration: Option<&Migration>,
-        preparation: &super::copy::Preparation,
+        options: &SetupOptions,
     ) -> Findings<'a> {
+        let preparation = &options.preparation;
         let mut findings = Findings {
             draft,
             group,
             warnings: Vec::new(),
+            data: BTreeMap::new(),
             accepted: Accepted::default(),
             suspension_obstacle: None,
         };
@@ -51,15 +55,9 @@ impl<'a> Findings<'a> {
             );
         }
 
-        let data: BTreeMap<String, String> =
-            previews.values().flat_map(|it| it.data.clone()).collect();
-        findings.add_data(
-            &data,
-            &previews
-                .values()
-                .flat_map(|it| it.writable.clone())
-                .collect(),
-        );
+        findings.data = previews.values().flat_map(|it| it.data.clone()).collect();
+        let writable = previews.values().flat_map(|it| it.writable.clone());
+        findings.add_directories(writable.collect(), &options.args.exclude);
 
         if group
             .candidates
@@ -110,11 +108,18 @@ impl<'a> Findings<'a> {
             let why = strip_controls(why);
             text += &format!("A loss of quorum kills the group instead of suspending it: {why}.\n");
         }
-        if self.group.enforces_footprint && self.accepted != Accepted::default() {
-            text += "In a new group, the data and files named above count as accepted, so \
-                     status will not report them.\n";
+        let has_accepted =
+            !self.accepted.files.is_empty() || self.accepted.named_after_host.is_some();
+        if self.group.enforces_footprint && has_accepted {
+            text += "In a new group, the files named above count as accepted, so status will not \
+                     report them.\n";
         }
         text
+    }
+
+    /// Lists the directories with data that would stay behind, each with its unit.
+    pub fn unreplicated(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.data.iter().filter(|_| self.group.enforces_footprint)
     }
 
     pub fn accept(&self) -> Result {
@@ -149,14 +154,17 @@ impl<'a> Findings<'a> {
             .collect()
     }
 
-    /// Names the directories with `data`, and the empty `writable` ones. Later data in those is not accepted.
-    fn add_data(&mut self, data: &BTreeMap<String, String>, writable: &BTreeMap<String, String>) {
+    /// Accepts the `excluded` directories, and names the others that a service has data in or may write to.
+    fn add_directories(&mut self, mut writable: BTreeMap<String, String>, excluded: &[String]) {
+        let directories = excluded.iter().filter(|it| it.starts_with('/'));
+        self.accepted.data = directories
+            .map(|it| it.trim_end_matches('/').into())
+            .collect();
+        writable.extend(self.data.clone());
+        writable.retain(|path, _| !self.accepted.data.contains(path));
+
         let mounts = self.mounts();
-        for (path, unit) in data.iter().chain(
-            writable
-                .iter()
-                .filter(|(path, _)| !data.contains_key(*path)),
-        ) {
+        for (path, unit) in &writable {
             let fix = if places::can_replicate(Path::new(path))
                 && !mounts.iter().any(|it| it.starts_with(path))
             {
@@ -169,7 +177,7 @@ impl<'a> Findings<'a> {
             } else {
                 "configure the service to keep it on a volume".into()
             };
-            let verb = if data.contains_key(path) {
+            let verb = if self.data.contains_key(path) {
                 "has"
             } else {
                 "may later store"
@@ -179,7 +187,6 @@ impl<'a> Findings<'a> {
                  replicate it, {fix}"
             ));
         }
-        self.accepted.data.extend(data.keys().cloned());
     }
 
     fn add_differences(&mut self, entries: &BTreeMap<&str, Entries>) {
@@ -190,9 +197,9 @@ impl<'a> Findings<'a> {
             .collect::<BTreeSet<_>>()
         {
             let is_data = self
-                .accepted
                 .data
-                .iter()
+                .keys()
+                .chain(&self.accepted.data)
                 .any(|it| Path::new(path).starts_with(it));
             if is_data || self.group.syncs(path) || self.group.syncs_below(path) {
                 continue;
@@ -236,29 +243,24 @@ mod tests {
             draft,
             group: &config.groups[0],
             warnings: Vec::new(),
+            data: BTreeMap::new(),
             accepted: Accepted::default(),
         });
     }
 
     #[test]
-    fn only_existing_data_is_accepted() {
+    fn only_excluded_data_is_accepted() {
         with_findings(|mut findings| {
-            let data = ["/var/lib/db", "/home/anna"]
-                .map(|path| (path.into(), "db.service".into()))
-                .into();
-            findings.add_data(
-                &data,
-                &[("/var/lib/empty".into(), "db.service".into())].into(),
-            );
+            let of_db = |path: &str| (path.to_owned(), "db.service".to_owned());
+            findings.data = ["/var/lib/db", "/var/lib/own"].map(of_db).into();
+            let excluded = ["/var/lib/own/".into(), "other.service".into()];
+            findings.add_directories([of_db("/var/lib/empty")].into(), &excluded);
 
-            assert_eq!(
-                Vec::from_iter(&findings.accepted.data),
-                ["/home/anna", "/var/lib/db"]
-            );
+            assert_eq!(Vec::from_iter(&findings.accepted.data), ["/var/lib/own"]);
             let offers = |path| findings.summary().contains(&format!("add --data {path},"));
             assert_eq!(
-                ["/var/lib/db", "/var/lib/empty", "/home/anna"].map(offers),
-                [true, true, false]
+                ["/var/lib/empty", "/var/lib/own"].map(offers),
+                [true, false]
             );
         });
     }

@@ -142,8 +142,10 @@ pub fn add(
 
     let planned = parse(&draft)?;
     let group = planned.group(name).expect("it was added");
-    let findings = (!is_unchanged)
-        .then(|| Findings::gather(&draft, group, all, migration.as_ref(), preparation));
+    let findings =
+        (!is_unchanged).then(|| Findings::gather(&draft, group, all, migration.as_ref(), options));
+    let unreplicated = findings.iter().flat_map(Findings::unreplicated);
+    options.leftovers.ensure_none(&options.args, unreplicated)?;
     summary += &plan.summary;
     summary.extend(findings.iter().map(Findings::summary));
     if !confirmation.approve(&summary)? {

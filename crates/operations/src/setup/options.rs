@@ -21,13 +21,15 @@ pub struct SetupOptions {
     pub probes: Vec<ProbeLine>,
     pub adoption: Option<super::adopt::Adoption>,
     pub preparation: super::copy::Preparation,
+    pub leftovers: super::leftovers::Leftovers,
     /// The ssh destination that was given for each node.
     pub destinations: BTreeMap<String, String>,
 }
 
 impl SetupOptions {
     pub fn new(mut args: Setup) -> Result<Self> {
-        for unit in args.units.iter_mut().filter(|it| !it.contains('.')) {
+        let names = args.units.iter_mut().chain(&mut args.exclude);
+        for unit in names.filter(|it| !it.contains(['.', '/'])) {
             *unit += ".service";
         }
         Ok(Self {
@@ -40,6 +42,7 @@ impl SetupOptions {
             destinations: BTreeMap::new(),
             adoption: None,
             preparation: Default::default(),
+            leftovers: Default::default(),
             args,
         })
     }

@@ -1,7 +1,8 @@
 //! Proposes the complete `setup` command for the application whose main unit was given.
 
+use super::leftovers::{Leftovers, command, is_excluded};
 use super::{FactsByNode, SetupOptions};
-use hotspare_daemon::{print, say_error, shell_quote, strip_controls};
+use hotspare_daemon::{print, say_error, strip_controls};
 use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Application, Part};
 use hotspare_remote::{Node, NodeRequest};
@@ -33,6 +34,15 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
             return Ok(false);
         }
     };
+    let is_kept = |name: &String| !is_excluded(args, name);
+    found
+        .units
+        .retain(|it| it.reason.is_none() || is_kept(&it.name));
+    let is_wanted = |unit: &String| args.units.contains(unit) || is_kept(unit);
+    found
+        .data
+        .retain(|it| is_kept(&it.name) && it.user.iter().all(is_wanted));
+
     let mut text = String::new();
     for unit in unavailable_guesses(&found, source, options)? {
         text += &format!(
@@ -68,27 +78,30 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
         text += &(strip_controls(&line) + "\n");
     }
 
-    let has_guess = found.units.iter().any(|it| it.is_guess);
+    let used = found.data.iter().filter(|it| it.has_data);
+    let users = used.map(|it| (it.name.clone(), it.user.clone().unwrap_or_default()));
+    let users = users.collect();
     let units = Vec::from_iter(found.units.into_iter().map(|it| it.name));
     let data = Vec::from_iter(found.data.into_iter().map(|it| it.name));
     let destination = witness.as_ref().map(|it| &options.destinations[it]);
-    let command = complete(std::env::args().skip(1), &units, &data, destination);
+    let all_data = [args.data.data.clone(), data.clone()].concat();
+    let command = command(&units, &all_data, destination);
     text += &format!("The complete command is:\n  {}\n", strip_controls(&command));
     print(&text);
-    if args.yes || args.dry_run || !is_interactive() {
-        print("The command that you gave continues without these parts.\n");
-        return Ok(false);
-    }
-    reveal(&text);
-    let choices = if has_guess { "[y/N]" } else { "[Y/n]" };
-    let is_accepted = match ask(&format!("Use it instead? {choices}"))?
-        .to_lowercase()
-        .as_str()
-    {
-        "" => !has_guess,
-        answer => answer == "y" || answer == "yes",
+    let is_accepted = !args.yes && !args.dry_run && is_interactive() && {
+        reveal(&text);
+        let answer = ask("Use it instead? [Y/n]")?.to_lowercase();
+        ["", "y", "yes"].contains(&answer.as_str())
     };
     if !is_accepted {
+        options.leftovers = Leftovers {
+            users,
+            proposed_units: Some(units),
+            proposed_data: data,
+        };
+        if options.leftovers.users.is_empty() {
+            print("The command that you gave continues without these parts.\n");
+        }
         return Ok(false);
     }
     options.args.units = units;
@@ -121,47 +134,4 @@ fn unavailable_guesses(
         }
     }
     Ok(units)
-}
-
-/// Renders the command with these `arguments`, but with `units` as its units, and with further `data`.
-fn complete(
-    mut arguments: impl Iterator<Item = String>,
-    units: &[String],
-    data: &[String],
-    witness: Option<&String>,
-) -> String {
-    let mut words = vec!["hotspare".to_owned()];
-    while let Some(word) = arguments.next() {
-        if word == "--unit" {
-            arguments.next();
-        } else if word != "--dry-run" && !word.starts_with("--unit=") {
-            words.push(shell_quote(word).to_string());
-        }
-    }
-    words.extend(witness.map(|it| format!("--witness {}", shell_quote(it))));
-    words.extend(units.iter().map(|it| format!("--unit {}", shell_quote(it))));
-    words.extend(data.iter().map(|it| format!("--data {}", shell_quote(it))));
-    words.join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_complete_command_keeps_the_other_options() {
-        let given =
-            "setup a b c --unit web.service --dry-run --data /srv/a --unit=app.service --yes";
-        let units = ["db.service", "web.service", "app.service"].map(String::from);
-        let command = complete(
-            given.split(' ').map(String::from),
-            &units,
-            &["/srv/my db".into()],
-            None,
-        );
-        assert_eq!(
-            command,
-            "hotspare setup a b c --data /srv/a --yes --unit db.service --unit web.service --unit app.service --data '/srv/my db'"
-        );
-    }
 }
