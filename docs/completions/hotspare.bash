@@ -85,6 +85,9 @@ _hotspare() {
             hotspare,metrics)
                 cmd="hotspare__subcmd__metrics"
                 ;;
+            hotspare,migrate-state)
+                cmd="hotspare__subcmd__migrate__subcmd__state"
+                ;;
             hotspare,names)
                 cmd="hotspare__subcmd__names"
                 ;;
@@ -261,6 +264,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,metrics)
                 cmd="hotspare__subcmd__help__subcmd__metrics"
+                ;;
+            hotspare__subcmd__help,migrate-state)
+                cmd="hotspare__subcmd__help__subcmd__migrate__subcmd__state"
                 ;;
             hotspare__subcmd__help,names)
                 cmd="hotspare__subcmd__help__subcmd__names"
@@ -467,7 +473,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -919,7 +925,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__force)
-            opts="-h --lost --takeover-from --ignore-address --dry-run --yes --volume --replica --back --vote --reason --help"
+            opts="-h --lost --takeover-from --ignore-address --dry-run --yes --volume --replica --older-service --back --vote --reason --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -938,6 +944,10 @@ _hotspare() {
                     return 0
                     ;;
                 --replica)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --older-service)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -975,7 +985,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1395,6 +1405,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__metrics)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__migrate__subcmd__state)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2042,6 +2066,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__migrate__subcmd__state)
+            opts="-h --reload --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__names)
             opts="-h --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -2251,7 +2289,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-v -h --address --interface --attach --unit --database --strict --copy-from --adopt --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
+            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2270,6 +2308,10 @@ _hotspare() {
                     return 0
                     ;;
                 --unit)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --exclude)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -8,6 +8,7 @@ mod directories;
 pub mod export;
 mod gate;
 mod monitor;
+mod packages;
 mod report;
 pub mod step;
 mod systemctl;
@@ -78,7 +79,7 @@ pub fn serve() -> Result<Exit> {
             monitors.retain(|name, _| status.groups.iter().any(|it| it.name == *name));
             for group in &status.groups {
                 let monitor = monitors.entry(group.name.clone()).or_default();
-                monitor.poll(active.as_ref(), group);
+                monitor.poll(active.as_ref(), &status.node, group);
             }
         } else if node::config().is_none() {
             return Ok(Exit::Done);

@@ -4,6 +4,7 @@ mod primary;
 mod standby;
 
 use crate::decision::{Peer, Situation};
+use crate::packages::{self, PackageWatch};
 use crate::report::{Report, config_digest, hash};
 use crate::step::Plan;
 use crate::trial::Trial;
@@ -19,7 +20,7 @@ use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
 use hotspare_node::control;
 use hotspare_node::units::is_running;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, paths, process};
+use hotspare_os::{files, process};
 use hotspare_state::{Manifest, Spec};
 use hotspare_units::membership;
 use std::collections::BTreeMap;
@@ -69,6 +70,9 @@ pub struct Monitor {
     /// When each other candidate's lease client last reported on the group.
     heard: BTreeMap<String, Instant>,
     seen_manifest: Option<Manifest>,
+    packages: PackageWatch,
+    /// This node has the lease, although its services may still be starting.
+    is_holder: bool,
     notice: Option<Reason>,
     /// The last failure that was logged.
     failure: Option<String>,
@@ -81,7 +85,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub fn poll(&mut self, active: Option<&Active>, status: &GroupStatus) {
+    pub fn poll(&mut self, active: Option<&Active>, me: &str, status: &GroupStatus) {
         if status.role == Role::Lock || status.role == Role::Holder {
             return;
         }
@@ -96,6 +100,14 @@ impl Monitor {
         }
 
         let spec = Spec::installed(&status.name);
+        self.is_holder = matches!(status.role, Role::Primary | Role::Starting)
+            && status.holder.as_deref() == Some(me);
+        let inputs = packages::Inputs {
+            config: active.map(|it| it.config.digest),
+            is_holder: self.is_holder,
+            is_running: status.role == Role::Primary,
+        };
+        self.packages.refresh(&status.name, inputs);
         // A node that has just booted must know of an older service before it can get the lease.
         if self.rest.is_none() {
             self.exchange(status, spec.as_ref());
@@ -307,14 +319,14 @@ impl Monitor {
 
     /// Returns the versions that have used the data, as the last primary or the last start here has shown them. They are
     /// stored, because a node that learned them only from the mounted volume would already have displaced the others.
-    fn update_manifest(&mut self, status: &GroupStatus, spec: &Spec) -> Option<Manifest> {
-        let path = format!("{}/{}.manifest", paths::GATE_STATE, status.name);
+    fn update_manifest(&mut self, group: &str, own: Option<Manifest>) -> Option<Manifest> {
+        let path = Manifest::record_path(group);
         let stored = files::read_json(&path).ok();
-        let seen = Manifest::seen(&status.name);
+        let seen = Manifest::seen(group);
         let previous = std::mem::replace(&mut self.seen_manifest, seen.clone());
-        let latest = if status.role == Role::Primary {
+        let latest = if own.is_some() {
             // Storage without a manifest has only this report.
-            seen.or_else(|| Some(spec.manifest()))
+            seen.or(own)
         } else {
             let reported = self.reports.values().find_map(|it| it.manifest.clone());
             reported.or(seen.filter(|it| Some(it) != previous.as_ref()))
@@ -330,14 +342,21 @@ impl Monitor {
         let name = &status.name;
         let mut report = self.report.clone();
         let mut behind = None;
-        if let Some(spec) = spec {
-            let manifest = self.update_manifest(status, spec);
-            if status.role == Role::Primary {
+        // Nothing on the volume records packages, so they are reported before they can migrate the data.
+        let uses_data = match spec {
+            Some(_) => status.role == Role::Primary,
+            None => self.is_holder,
+        };
+        let packages = self.packages.spec.take();
+        if let Some(spec) = spec.or(packages.as_ref()) {
+            let manifest = self.update_manifest(name, uses_data.then(|| spec.manifest()));
+            if uses_data {
                 report.manifest = manifest;
             } else {
                 behind = manifest.and_then(|it| spec.behind(&it));
             }
         }
+        self.packages.spec = packages;
         if !matches!(status.role, Role::Primary | Role::Starting) {
             report.primary = None;
             self.trial = Trial::default();

@@ -17,12 +17,10 @@ use std::rc::Rc;
 use std::sync::Mutex;
 use std::time::SystemTime;
 
-/// Returns when a package was last installed or removed.
+/// Returns when a package was last installed or removed. While dpkg runs, it writes only to its journal.
 pub fn last_change() -> Option<SystemTime> {
-    std::fs::metadata("/var/lib/dpkg/status")
-        .ok()?
-        .modified()
-        .ok()
+    let modified = |path| std::fs::metadata(path).ok()?.modified().ok();
+    modified("/var/lib/dpkg/status").max(modified("/var/lib/dpkg/updates"))
 }
 
 /// Runs dpkg-query, which is slow, once for each state of its database. Without dpkg, nothing is packaged.
@@ -51,7 +49,7 @@ fn query(arguments: Vec<String>) -> io::Result<String> {
 }
 
 /// Returns the installed packages, without the essential ones such as the shell.
-fn packages() -> io::Result<Versions> {
+pub fn packages() -> io::Result<Versions> {
     let format = "${Package} ${Version} ${Essential} ${db:Status-Status}\n";
     let parse = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
         [_, _, "yes", _] | [.., "config-files" | "not-installed"] => None,

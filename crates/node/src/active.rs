@@ -100,10 +100,16 @@ pub fn describe_differences(
     (!known.is_empty()).then(|| format!("{PATH} differs on {names}; {}", sync_advice()))
 }
 
+/// Checks whether NixOS generates the configuration.
+#[must_use]
+pub fn is_generated() -> bool {
+    generated::is_generated(Path::new(PATH))
+}
+
 /// Says how the nodes get the same configuration. NixOS refuses the command that does it elsewhere.
 #[must_use]
 pub fn sync_advice() -> &'static str {
-    if generated::is_generated(Path::new(PATH)) {
+    if is_generated() {
         "deploy the same configuration to every node"
     } else {
         "on any node, run `hotspare config sync`"

@@ -4,6 +4,7 @@
 mod address;
 mod checks;
 mod loss;
+mod older_service;
 mod takeover;
 
 use hotspare_cluster::apply;
@@ -47,6 +48,8 @@ pub fn run(args: &Force) -> Result<Exit> {
         promote_replica(volume, reason, confirmation)
     } else if let Some(group) = &args.replica {
         promote_replica_unit(group, reason, confirmation)
+    } else if let Some(group) = &args.older_service {
+        older_service::accept(group, reason, confirmation)
     } else {
         declare_lost(&args.lost, reason, confirmation)
     }

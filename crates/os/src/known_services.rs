@@ -46,6 +46,35 @@ pub fn is_host_service(name: &str) -> bool {
     prefixes.any(|it| name.starts_with(it))
 }
 
+/// Packages whose version says nothing about the data: proxies and interpreters. PostgreSQL's major version is in its name.
+const FORMATLESS: &str = "apache caddy certbot containerd docker haproxy lighttpd nginx nodejs openjdk openssl php podman \
+    postgresql python ruby systemd uwsgi";
+/// Databases that can return to an earlier release of the same series, such as 11.8.
+const SERIES: [&str; 5] = ["mariadb", "mongodb", "mysql", "redis", "valkey"];
+
+/// Returns the part of a Debian package's version with which the format of its data can change.
+#[must_use]
+pub fn format_version(package: &str, version: &str) -> Option<String> {
+    let name = package.split(|it: char| !it.is_ascii_alphabetic()).next()?;
+    let version = version.split_once(':').map_or(version, |(_, rest)| rest);
+    let upstream = version.rsplit_once('-').map_or(version, |(first, _)| first);
+    let marks = [
+        "+b", "+d", "+nmu", "~bpo", "~deb", "~dfsg", "~ds", "build", "ubuntu",
+    ];
+    let end = marks.iter().filter_map(|it| upstream.find(it)).min();
+    let parts = upstream[..end.unwrap_or(upstream.len())].split('.');
+    let count = if SERIES.contains(&name) {
+        2
+    } else {
+        usize::MAX
+    };
+    // "pre" precedes the release itself, as a tilde does for dpkg.
+    let format = Vec::from_iter(parts.take(count))
+        .join(".")
+        .replace('~', "-pre-");
+    (!FORMATLESS.split_whitespace().any(|it| it == name)).then_some(format)
+}
+
 /// Below /var/lib, these hold the files of containers, whose user IDs have another meaning.
 pub const CONTAINER_STORES: [&str; 7] = [
     "docker",
@@ -107,6 +136,22 @@ pub fn dummy_unit(unit: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_revision_or_a_minor_release_of_a_database_keeps_the_format() {
+        for (package, version, expected) in [
+            ("gitea", "1.22.3-1", Some("1.22.3")),
+            ("gitea", "2:1.22.3+dfsg2-1+deb13u4", Some("1.22.3")),
+            ("gitea", "1.23~rc1-1", Some("1.23-pre-rc1")),
+            ("native", "278+deb13u1", Some("278")),
+            ("mariadb-server", "1:11.8.3-0+deb13u1", Some("11.8")),
+            ("phpmyadmin", "4:5.2.2+dfsg-1", Some("5.2.2")),
+            ("php8.4-fpm", "8.4.11-1", None),
+            ("postgresql-17", "17.6-0+deb13u1", None),
+        ] {
+            assert_eq!(format_version(package, version).as_deref(), expected);
+        }
+    }
 
     #[test]
     fn a_configuration_test_uses_the_files_of_the_service() {

@@ -25,6 +25,12 @@ impl Manifest {
     pub fn seen(group: &str) -> Option<Manifest> {
         files::read_json(copy_path(&LocalHost::default(), group)).ok()
     }
+
+    /// Returns where a candidate keeps the manifest that the last primary has reported.
+    #[must_use]
+    pub fn record_path(group: &str) -> PathBuf {
+        format!("{}/{group}.manifest", paths::GATE_STATE).into()
+    }
 }
 
 impl Spec {
@@ -63,16 +69,18 @@ pub fn behind(spec: &Spec, host: &dyn Host, manifest: &Manifest) -> Option<Strin
     let was_last_primary = manifest.node == spec.host;
     let is_same_boot = !manifest.boot.is_empty() && manifest.boot == host.boot_id();
     // A switch of the last primary is a deliberate rollback, with the same risk as on one machine.
-    if was_last_primary && (is_same_boot || spec.was_switched_to(host)) {
+    if was_last_primary && (spec.has_packages || is_same_boot || spec.was_switched_to(host)) {
         return None;
     }
-    let or_confirm = if was_last_primary {
-        ", or switch to this generation to roll back"
+    let fix = if spec.has_packages {
+        "upgrade that package on this node"
+    } else if was_last_primary {
+        "deploy that version or a later one, or switch to this generation to roll back"
     } else {
-        " to this node"
+        "deploy that version or a later one to this node"
     };
     Some(format!(
-        "{} {} is older than its data ({}); deploy that version or a later one{or_confirm}",
+        "{} {} is older than its data ({}); {fix}",
         shorten(module, 40),
         shorten(own, 24),
         shorten(recorded, 24)

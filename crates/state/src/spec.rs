@@ -44,6 +44,9 @@ pub struct Spec {
     pub(crate) versions: BTreeMap<String, String>,
     /// `root` is itself a data directory, where a program such as initdb refuses a hidden file.
     pub(crate) is_root_data: bool,
+    /// The `versions` are those of a distribution's packages, and nothing else is declared.
+    #[serde(skip)]
+    pub(crate) has_packages: bool,
 }
 
 impl Spec {
@@ -51,6 +54,18 @@ impl Spec {
     #[must_use]
     pub fn installed(group: &str) -> Option<Spec> {
         Spec::read(&Path::new(INSTALLED).join(format!("{group}.json"))).ok()
+    }
+
+    /// Describes a candidate of another distribution.
+    #[must_use]
+    pub fn of_packages(group: &str, host: &str, versions: BTreeMap<String, String>) -> Spec {
+        Spec {
+            group: group.into(),
+            host: host.into(),
+            versions,
+            has_packages: true,
+            ..Spec::default()
+        }
     }
 
     pub(crate) fn read(path: &Path) -> Result<Spec> {

@@ -481,7 +481,7 @@ pub struct Setup {
 #[derive(Debug, clap::Args)]
 pub struct Force {
     /// Declare a powered-off node permanently lost. Repeat for each node.
-    #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume", "replica", "takeover_from"])]
+    #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume", "replica", "takeover_from", "older_service"])]
     pub lost: Vec<String>,
     /// Take over from a powered-off primary that is pinned or has manual failover. It rejoins when it boots.
     #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "back", "vote", "volume", "replica"])]
@@ -503,6 +503,9 @@ pub struct Force {
     /// are lost.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "back", "vote", "volume"])]
     pub replica: Option<String>,
+    /// Start this node's packages of GROUP although the lost primary had newer ones, which may have migrated the data.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "back", "vote", "volume", "replica", "takeover_from"])]
+    pub older_service: Option<String>,
     /// Let a lost node rejoin after it was reinstalled. It does not vote yet.
     #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "vote"])]
     pub back: Option<String>,

@@ -181,3 +181,24 @@ fn the_reason_fits_in_a_report() {
         "{reason}"
     );
 }
+
+#[test]
+fn only_the_last_primary_may_have_older_packages() {
+    let spec = |host, version: &str| {
+        Spec::of_packages("default", host, [("wiki".into(), version.into())].into())
+    };
+    let manifest = Manifest {
+        boot: "an earlier one".into(),
+        ..spec("alpha", "2.0").manifest()
+    };
+    for (host, version, is_behind) in [
+        ("beta", "1.9", true),
+        ("beta", "2.0-pre-rc1", true),
+        ("beta", "2.0", false),
+        ("beta", "2.1", false),
+        ("alpha", "1.9", false),
+    ] {
+        let reason = spec(host, version).behind(&manifest);
+        assert_eq!(reason.is_some(), is_behind, "{host} {version}");
+    }
+}

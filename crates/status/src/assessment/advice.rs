@@ -168,7 +168,12 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             Cause::NoQuorum => format!("on {name}, run `hotspare status`"),
             Cause::Unreachable => format!("reconnect {name} to the service network"),
             Cause::ConfigDiffers => active::sync_advice().into(),
-            Cause::OlderService => format!("upgrade the service on {name}"),
+            Cause::OlderService if active::is_generated() => format!("upgrade the service on {name}"),
+            Cause::OlderService => format!(
+                "upgrade the service on {name} (if the primary is lost and that is impossible: hotspare force \
+                 --older-service {} --reason TEXT)",
+                group.name
+            ),
             Cause::Unhealthy => format!("on {name}, run `hotspare health`"),
             Cause::LinkQuality => {
                 "check the cable, switch port and interface errors (ip -s link)".into()
