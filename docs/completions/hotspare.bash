@@ -2289,7 +2289,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
+            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --all-candidates --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

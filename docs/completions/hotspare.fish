@@ -95,6 +95,7 @@ xfs\t''
 btrfs\t''"
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l strict -d 'Make writes to the database wait rather than complete on one node alone'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l adopt -d 'Take over from keepalived with its addresses, checks and scripts, and convert the DRBD resource below --data'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l all-candidates -d 'Let --copy-from replace the service\'s files on every other node, so that none of them only votes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l addresses-first -d 'Add the addresses before the units start, for a service that looks for them only once'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l failback -d 'Switch back to the preferred node when it has recovered'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l manual-failover -d 'With two nodes: use no third voter, and take over from a failed primary only by a command'

@@ -451,6 +451,9 @@ pub struct Setup {
     /// Node that only votes.
     #[arg(id = "witness", long = "witness", value_name = "NODE")]
     pub witnesses: Vec<String>,
+    /// Let --copy-from replace the service's files on every other node, so that none of them only votes.
+    #[arg(long, requires = "copy_from", conflicts_with = "witness")]
+    pub all_candidates: bool,
     /// Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks
     /// that pause.
     #[arg(long, value_name = "DURATION")]

@@ -11,6 +11,7 @@ SERVICES = """{ config, lib, pkgs, ... }: {
   services.hotspare.groups.default = {
     services = [ "postgresql.service" "chat.target" ];
     footprint = lib.mkForce "warn"; # PostgreSQL has no volume here.
+    exclude = [ "/var/lib/postgresql" ];
     probes = [ { exec = [ "/bin/sh" "-c" "grep -q root /etc/passwd" ]; timeout = "10s"; } ];
   };
   environment.etc."hotspare/health.d/tools".source = pkgs.writeShellScript "tools" "type grep ip modinfo nft tc > /run/hotspare-health/tools 2>&1 || true";

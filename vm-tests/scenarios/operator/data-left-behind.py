@@ -33,6 +33,11 @@ for node in (alpha, beta):
     install(node, "1.0-1")
 alpha.succeed("systemctl stop app; mkdir /srv/site; head -c 1M /dev/urandom > /srv/site/logo; systemctl start wiki")
 
+with subtest("a third machine with the same service keeps its files"):
+    install(witness, "1.0-1")
+    refuse(alpha, SETUP.replace("--witness witness", ""), "add --witness witness")
+    run(alpha, SETUP.replace("--witness witness", "--all-candidates --exclude /srv/site --dry-run"))
+
 with subtest("--yes does not leave a site behind, and the printed command replicates it"):
     refusal = alpha.fail(f"{SETUP} 2>&1", timeout=120)
     t.assertIn("add: --exclude /srv/site", refusal)

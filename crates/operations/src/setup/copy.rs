@@ -7,6 +7,7 @@ use hotspare_cluster::volume_config::add_sync_paths;
 use hotspare_cluster::{ensure_no_problems, refuse};
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
+use hotspare_remote::Facts;
 use hotspare_ui::prompt::{ask, is_interactive};
 
 #[derive(Default)]
@@ -39,22 +40,28 @@ pub fn resolve_source(options: &mut SetupOptions) -> Result {
 
 /// Checks whether the units of `--copy-from` could be copied to every node, so that none is left to be the witness.
 fn could_copy_everywhere(options: &SetupOptions, all: &FactsByNode) -> bool {
-    let args = &options.args;
-    let source = args.copy_from.as_ref().map(|name| &all[name]);
-    args.witnesses.is_empty()
-        && all.len() > 2
-        && source.is_some_and(|it| it.local_units.len() == it.installed.len())
+    let source = source_without_witness(options, all);
+    source.is_some_and(|it| it.local_units.len() == it.installed.len())
 }
 
-/// Suggests a witness if nothing shows which node is meant to be the standby.
+/// Returns the facts of the node of `--copy-from`, unless the options or the number of nodes decide who gets its files.
+fn source_without_witness<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a Facts> {
+    let args = &options.args;
+    let is_decided = args.all_candidates || !args.witnesses.is_empty() || all.len() <= 2;
+    Some(&all[args.copy_from.as_ref().filter(|_| !is_decided)?])
+}
+
+/// Suggests a witness if the copy could replace the files of a node that is not meant to be a standby.
 pub fn undecided_witness(options: &SetupOptions, all: &FactsByNode) -> Option<String> {
     let has_standby = all.values().filter(|it| !it.installed.is_empty()).count() > 1;
+    let has_no_witness = source_without_witness(options, all).is_some()
+        && all.iter().all(|(name, it)| options.is_candidate(name, it));
     let args = &options.args;
     let last = args
         .nodes
         .iter()
         .rfind(|it| Some(*it) != args.copy_from.as_ref());
-    last.filter(|_| could_copy_everywhere(options, all) && !has_standby)
+    last.filter(|_| has_no_witness || could_copy_everywhere(options, all) && !has_standby)
         .cloned()
 }
 
@@ -66,9 +73,11 @@ pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Res
     };
     let local = all[name].local_units.clone();
     let is_undecided = could_copy_everywhere(options, all);
-    if undecided_witness(options, all).is_some() {
+    if let Some(last) = undecided_witness(options, all) {
         refuse!(
-            "any node could get the units of {name}; name the one that only votes with --witness"
+            "every node would get the files of {name} in place of its own; add --witness {}, or name another node that \
+             only votes, or add --all-candidates",
+            options.destinations[&last]
         );
     }
     for (node, facts) in all {

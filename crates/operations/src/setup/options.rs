@@ -96,6 +96,7 @@ impl SetupOptions {
         if group.candidates.len() > 1 && self.args.witnesses.is_empty() && all.len() > 2 {
             let others = all.keys().filter(|it| !group.candidates.contains(it));
             self.args.witnesses.extend(others.cloned());
+            self.args.all_candidates = true;
         }
     }
 

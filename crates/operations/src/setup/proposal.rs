@@ -78,6 +78,9 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
         text += &(strip_controls(&line) + "\n");
     }
 
+    if let Some(witness) = &witness {
+        text += &format!("{witness} can keep its own files, and only vote.\n");
+    }
     let used = found.data.iter().filter(|it| it.has_data);
     let users = used.map(|it| (it.name.clone(), it.user.clone().unwrap_or_default()));
     let users = users.collect();
@@ -99,7 +102,7 @@ pub fn offer(options: &mut SetupOptions, all: &FactsByNode) -> Result<bool> {
             proposed_units: Some(units),
             proposed_data: data,
         };
-        if options.leftovers.users.is_empty() {
+        if options.leftovers.users.is_empty() && witness.is_none() {
             print("The command that you gave continues without these parts.\n");
         }
         return Ok(false);
