@@ -64,8 +64,7 @@ fn is_intended_exit(properties: &Unit, last: &LastInvocation, came_up: bool) -> 
 fn is_described(key: &str) -> bool {
     const KEYS: &str = "ExecMainPID ExecMainStatus Id InvocationID MainPID NotifyAccess \
         RemainAfterExit RestartForceExitStatus Result RuntimeMaxUSec Slice SubState \
-        TimeoutStartUSec TriggeredBy Type BindsTo NRestarts OnFailure PartOf Requires \
-        StatusErrno StatusText Wants";
+        TimeoutStartUSec TriggeredBy Type NRestarts OnFailure StatusErrno StatusText Wants";
     key.ends_with("TimestampMonotonic") || KEYS.split(' ').any(|it| it == key)
 }
 
@@ -153,7 +152,7 @@ fn describe(properties: &Unit, before: &Service) -> Service {
             && last.left > last.began,
         has_exited,
         failure: (has_failed && is_essential).then(|| last.result.clone()),
-        needs: properties.list(&["Requires", "BindsTo", "PartOf"]),
+        needs: before.needs.clone(),
         error: (errno != 0).then(|| (Errno::from_raw(errno), properties.value("StatusText"))),
         unit,
     }
@@ -201,12 +200,27 @@ async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<S
             let fixed = Service {
                 sockets: activation_sockets(manager, &properties).await?,
                 is_listed: group.units.contains(&unit),
+                needs: needed_units(manager, &properties).await?,
                 ..Service::default()
             };
             services.push(describe(&properties, &fixed));
         }
     }
     Ok(services)
+}
+
+/// Lists the units with which `service` stops, including those that it requires through a target.
+async fn needed_units(manager: &Manager, service: &Unit) -> Outcome<Vec<String>> {
+    let mut pending = service.list(&["Requires", "BindsTo"]);
+    let mut found = BTreeSet::new();
+    while let Some(unit) = pending.pop() {
+        if found.insert(unit.clone()) && unit.ends_with(".target") {
+            pending.extend(query(manager, &unit).await?.list(&["Requires", "BindsTo"]));
+        }
+    }
+    found.extend(service.list(&["PartOf"]));
+    found.remove(service.get("Id"));
+    Ok(Vec::from_iter(found))
 }
 
 async fn activation_sockets(manager: &Manager, service: &Unit) -> Outcome<Vec<SocketAddr>> {
