@@ -23,6 +23,8 @@ cd /var/lib/hotspare-footprint; touch request; while [ -e request ]; do sleep 0.
 CONFIGURATIONS = "cat /etc/hotspare/cluster.kdl /etc/hotspare/clusters.d/*.kdl 2>/dev/null || true"
 NODE = re.compile(r'^\s*node "?([\w.-]+)', re.MULTILINE)
 TIMEOUT = 60
+# A node on which a unit has failed backs off for a minute.
+CLEAR_TIME = 75
 
 
 def status_alarms(cluster: dict) -> list[str]:
@@ -54,7 +56,7 @@ def assert_none(nodes: Collection[Nspawn]) -> None:
         found[:] = [text for node in nodes for text in alarms(node)]
         return not found or None
 
-    if not until(is_quiet, 45, 1):
+    if not until(is_quiet, CLEAR_TIME, 1):
         raise AssertionError("\n  ".join(["false alarms:", *found]))
 
 

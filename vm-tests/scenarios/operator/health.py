@@ -36,6 +36,7 @@ with subtest("a warning is told there alone, and moves nothing"):
     alpha.wait_until_succeeds("(hotspare health || true) | grep 'warn.*licence: it ends next week'")
     alpha.succeed("hotspare status | grep 'ends next week'")
     beta.succeed("hotspare status")
+    alpha.succeed("rm /etc/hotspare/health.d/licence")
 
 with subtest("a full file system that no service uses is only a warning"):
     alpha.succeed("mkdir /srv/backup; mount -t tmpfs -o size=4m tmpfs /srv/backup; head -c 4M /dev/zero > /srv/backup/old || true")
