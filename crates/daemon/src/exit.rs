@@ -36,7 +36,7 @@ pub fn run<A: clap::Parser>(main: impl FnOnce(A) -> Result<Exit, Failure>) -> Ex
             return end(Ok(Exit::Done));
         }
     };
-    let ended = main(args);
+    let ended = crate::reload::shield_service().and_then(|()| main(args));
     crate::journal::flush();
     end(ended)
 }

@@ -25,6 +25,16 @@ pub fn block_requests() -> Result {
         .context(Exit::OsErr, "cannot block signals")
 }
 
+/// Keeps a reload signal from killing the main process of a service, even if it has nothing to reload.
+pub(crate) fn shield_service() -> Result {
+    if std::env::var("SYSTEMD_EXEC_PID") != Ok(std::process::id().to_string()) {
+        return Ok(());
+    }
+    SigSet::from(RELOAD)
+        .thread_block()
+        .context(Exit::OsErr, "cannot block signals")
+}
+
 /// Receives one of the signals that [`block_requests`] has blocked.
 pub struct Requests(AsyncFd<SignalFd>);
 

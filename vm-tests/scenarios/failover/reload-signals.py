@@ -1,4 +1,4 @@
-# Reload signals that arrive during a reload kill neither the lease client nor the arbiter, and cost no lease.
+# Reload signals kill no daemon and cost no lease, even if they arrive during a reload.
 # lab-config: outage-budget "6s"; boot-grace "2s"
 from fixtures.hiccups import protected, undisturbed
 
@@ -12,3 +12,7 @@ with undisturbed(primary, standby, f"nginx {DAEMONS}"):
 
 starts = primary.succeed("journalctl -b -o cat -u hotspare-leased | grep -c 'default: resumed the lease'")
 t.assertGreater(int(starts), 10, "the signals caused hardly any reload")
+
+OTHERS = "cluster-lease cluster-address-1 hotspare-backstop hotspare-converge hotspare-footprint"
+with subtest("the daemons that have nothing to reload ignore the signal"), undisturbed(primary, standby, f"nginx {OTHERS}"):
+    primary.succeed(f"systemctl kill --kill-whom=main --signal=HUP {OTHERS}; sleep 2; systemctl is-active cluster-up")
