@@ -6,7 +6,7 @@ use hotspare_daemon::say;
 use hotspare_ipc::gate_files::open_file;
 use hotspare_os::invocation::LastInvocation;
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl::value;
+use hotspare_os::systemctl::{split_list, value};
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
@@ -38,9 +38,11 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result {
 }
 
 /// Clears the start counters of a group that has just come up, so that a change of role never counts towards a
-/// member's `StartLimitBurst=`. The limit still applies to the crashes within a lease term.
+/// member's or standby unit's `StartLimitBurst=`. The limit still applies to the crashes within a lease term.
 pub fn forget_starts(group: &str) -> Result {
-    let members = target_dependencies(group, "Wants,ConsistsOf")?;
+    let mut members = target_dependencies(group, "Wants,ConsistsOf")?;
+    let standby = systemd::show("Wants", &[unit_name(group, "cluster-standby", "target")])?;
+    members.extend(split_list(value(&standby, "Wants")));
     let shown = systemd::show("Id,LoadState,ActiveState,SubState", &members)?;
     systemd::run("reset-failed", &healthy_units(&shown))
 }

@@ -1,11 +1,12 @@
 # Switchovers do not use up a member's start limit, and a member that has reached it does not keep the group down.
-# lab-config: unit "app.target"; outage-budget "6s"; boot-grace "2s"
+# lab-config: unit "app.target"; standby-unit "keeper.service"; outage-budget "6s"; boot-grace "2s"
 from fixtures.hiccups import protected
 
 # The database exits with an error on every stop, as many Java programs do.
 UNITS = {
     "app.target": "[Unit]\nWants=app.service db.target\n",
     "app.service": "[Unit]\nRequires=db.target\nAfter=db.target\n[Service]\nExecStart=sleep infinity\n",
+    "keeper.service": "[Unit]\nStartLimitIntervalSec=1h\nStartLimitBurst=2\n[Service]\nExecStart=sleep infinity\n",
     "db.target": "[Unit]\nRequires=db.service\nAfter=db.service\n",
     "db.service": "[Unit]\nPartOf=db.target\nStartLimitIntervalSec=1h\nStartLimitBurst=2\n"
     "[Service]\nExecStart=bash -c 'trap \"exit 143\" TERM; sleep infinity & wait'\nRestart=always\n",
