@@ -90,7 +90,14 @@ pub const CONTAINER_STORES: [&str; 7] = [
 pub const CONTAINER_STORAGE: [&str; 3] = ["/var/lib/cni", "/var/lib/containers", "/var/lib/docker"];
 
 /// Directories whose contents need not survive a failover.
-pub const VOLATILE_STATE: [&str; 2] = ["/var/lib/systemd", "/var/lib/php/sessions"];
+pub const VOLATILE_STATE: [&str; 6] = [
+    "/var/lib/chrony",
+    "/var/lib/php/sessions",
+    "/var/lib/systemd",
+    "/var/lib/unbound",
+    "/var/lib/varnish",
+    "/var/spool/squid",
+];
 
 /// The directories to which a Maildir moves the files from its `tmp`.
 pub const MAILDIR_DESTINATIONS: [&str; 2] = ["new", "cur"];
