@@ -20,7 +20,7 @@ impl Release {
     pub fn refusal() -> String {
         format!(
             "is refused, because it runs a release before {}\nStop hotspare on all nodes and upgrade them together, \
-             as described under \"Upgrade hotspare\" in the manual.",
+             as described under \"Upgrade with a full stop\" in the manual.",
             Release::OLDEST
         )
     }
