@@ -1,6 +1,7 @@
 # Naming a NixOS module moves its existing data and its database to a volume, and a rollback past hotspare leaves working machines.
 # lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
 # lab-slow: yes
+# lab-unhealthy: both candidates have rolled back past hotspare
 from data_site import FILES
 from fixtures.convergence import wait_until_settled
 from fixtures.nixos_steps import LONG_LEASE, switch_command, switch_without_failover

@@ -1,5 +1,6 @@
 # A harmless NixOS switch causes no failover. An unsafe one is refused, and has no effect if it is forced or booted.
 # lab-slow: yes
+# lab-unhealthy: alpha has switched to a generation without its group
 REFUSAL = "cannot change the voters"
 
 start_all()

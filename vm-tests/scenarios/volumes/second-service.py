@@ -1,11 +1,13 @@
 # setup adds services to a running cluster whose candidates have different uids, and the standby runs them on their data.
 # lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
 # lab-slow: yes
+# lab-unhealthy: the broker names its data after one host
 from data_site import SETUP, SETUP_WITHOUT_VOLUME, DataSite, refuse, run
 
 NODES = "hotspare setup alpha beta witness --witness witness --outage-budget 10s"
 BROKER = f"{NODES} --group broker --unit broker.service --data /srv/broker --size 40M"
 WEB = f"{NODES} --group web --unit nginx.service --address 192.0.2.100/24 --addresses-first"
+HAS_STANDBY = "(hotspare status || true) | grep '^DEGRADED broker runs on .*, but may not work the same'"
 # Like RabbitMQ, it has a private configuration and names its data after the host.
 UNIT = """[Service]
 User=broker
@@ -110,12 +112,12 @@ with subtest("the standby finds the data, and a rehearsal notices if it does not
     beta.succeed("echo extra > /etc/broker/secret")
     refuse(alpha, "hotspare rehearse broker", "It has created /srv/broker/extra")
     run(alpha, "sed -i /hostname/d /etc/hotspare/cluster.kdl; hotspare push")
-    alpha.wait_until_succeeds("hotspare status", timeout=90)
+    alpha.wait_until_succeeds(HAS_STANDBY, timeout=90)
     refuse(alpha, "hotspare rehearse broker", "separate data", "node@alpha")
     alpha.fail("test -e /srv/broker/db/node@beta")
     t.assertEqual(alpha.succeed("systemctl show -P InvocationID app"), first)
 
 with subtest("a rehearsal checks the groups that would move with it"):
     run(alpha, """sed -i -E '/^group "?broker"? /a follows "web"' /etc/hotspare/cluster.kdl; hotspare push""")
-    alpha.wait_until_succeeds("hotspare status", timeout=90)
+    alpha.wait_until_succeeds(HAS_STANDBY, timeout=90)
     refuse(alpha, "hotspare rehearse web", "separate data", "node@alpha")
