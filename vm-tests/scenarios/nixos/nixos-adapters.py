@@ -2,6 +2,7 @@
 # lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
 # lab-nixpkgs: yes
 # lab-slow: yes
+# lab-unhealthy: hotspare has been removed from both candidates
 from fixtures.nixos_steps import LONG_LEASE, switch_command
 
 DATABASES = """{ config, lib, modulesPath, pkgs, ... }:

@@ -1,5 +1,6 @@
 # A manual pair boots, is upgraded and takes over by command. A switch without hotspare stops the group cleanly.
 # lab-slow: yes
+# lab-unhealthy: hotspare has been removed from beta
 import false_alarms
 from fixtures.nixos_steps import HOSTNAME_PAGE, LONG_LEASE, switch_command, switch_without_failover, wait_until_healthy
 

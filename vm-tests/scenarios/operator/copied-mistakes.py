@@ -1,6 +1,7 @@
 # After each of twelve ordinary mistakes in the copied files of four services, a power cut leaves the service running.
 # lab-packages: openssh-server openssh-client apache2 haproxy
 # lab-slow: yes
+# lab-unhealthy: the primary uses earlier files
 import re
 
 from data_site import run

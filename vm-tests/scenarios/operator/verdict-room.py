@@ -1,6 +1,7 @@
 # If the standby has room for one of two groups, only that one is OK, and only that one fails over.
 # lab-config: outage-budget "6s"
 # lab-slow: yes
+# lab-unhealthy: beta has no room for a group
 from fixtures.impairments import slow_voter_disk
 
 for node in (alpha, beta, witness):
