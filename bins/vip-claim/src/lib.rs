@@ -21,7 +21,7 @@ use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, clock, message_id, notify, run};
 use hotspare_os::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use permit::Permit;
 use report::ProblemReport;
@@ -58,6 +58,10 @@ struct Claims {
 
 fn claim(args: &Args) -> Result<Exit> {
     hotspare_daemon::memlock::lock();
+    // SIGHUP ends this process without a release, so that the unit of another number can take the address over.
+    SigSet::from(Signal::SIGHUP)
+        .thread_unblock()
+        .context(Exit::OsErr, "cannot handle signals")?;
     let set = Signal::SIGTERM | Signal::SIGINT;
     let signals = set
         .thread_block()

@@ -13,6 +13,6 @@ with undisturbed(primary, standby, f"nginx {DAEMONS}"):
 starts = primary.succeed("journalctl -b -o cat -u hotspare-leased | grep -c 'default: resumed the lease'")
 t.assertGreater(int(starts), 10, "the signals caused hardly any reload")
 
-OTHERS = "cluster-lease cluster-address-1 hotspare-backstop hotspare-converge hotspare-footprint"
+OTHERS = "cluster-lease hotspare-backstop hotspare-converge hotspare-footprint"
 with subtest("the daemons that have nothing to reload ignore the signal"), undisturbed(primary, standby, f"nginx {OTHERS}"):
     primary.succeed(f"systemctl kill --kill-whom=main --signal=HUP {OTHERS}; sleep 2; systemctl is-active cluster-up")

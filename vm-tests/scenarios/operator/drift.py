@@ -2,7 +2,6 @@
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-config: footprint "warn"; outage-budget "8s"; boot-grace "60s"; unit "app.service"
 # lab-slow: yes
-# lab-unhealthy: alpha's footprint monitor is stopped
 from packages import logins
 
 SITE = "/etc/nginx/conf.d/shop.conf"
