@@ -58,6 +58,7 @@ class Nspawn(Machine):
         self.token = secrets.token_hex(4)
         self.lives, self.cgroup = 0, CGROUPS / f"hotspare-lab-{self.token}-{name}-0"
         self.binds: list[str] = []  # "SOURCE:PLACE" of what this machine shares with others
+        self.system_calls: list[str] = []  # those that it may use in addition to nspawn's default
         self.process: subprocess.Popen | None = None
         self.leader: int | None = None
         upper, scratch = work / name / "upper", work / name / "work"
@@ -100,6 +101,7 @@ class Nspawn(Machine):
         command = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "-D", str(self.root), "--boot"]
         command += [f"--network-namespace-path=/run/netns/{self.name}", "--resolv-conf=off", "--console=pipe", "--kill-signal=SIGRTMIN+3"]
         command += ["--capability=CAP_NET_ADMIN,CAP_IPC_LOCK", *(f"--bind={bind}" for bind in self.binds)]
+        command += [f"--system-call-filter={name}" for name in self.system_calls]
         with self.console.open("ab") as console:
             self._launch(command, console)
         self.leader = self._leader()

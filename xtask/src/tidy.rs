@@ -16,6 +16,7 @@ const UNSAFE: &[&str] = &[
     "bins/lease/src/hold.rs",                     // between fork and exec
     "crates/voter-store/src/quorum_disk/scsi.rs", // the SG_IO ioctl
     "bins/arbiter/src/witness/supervisor.rs",     // fork, and the settings of the C library
+    "bins/gate/src/writeback/changes.rs",         // opening a file by its handle
     "crates/daemon/src/alarm.rs",                 // a descriptor and its owner
     "crates/daemon/src/clock.rs",                 // a system call without a safe wrapper
     "crates/daemon/src/disk.rs",                  // a descriptor passed by systemd

@@ -40,6 +40,12 @@ pub struct Args {
     /// For `mounts`: a mount point and the device that it must show; may be repeated.
     #[arg(long, value_name = "DIR=DEVICE")]
     pub mount: Vec<String>,
+    /// For `writeback`: the mount point.
+    #[arg(long, value_name = "DIR")]
+    pub watch: Option<PathBuf>,
+    /// For `writeback`: the file system is encrypted, so its files must not be copied to the local disk.
+    #[arg(long)]
+    pub encrypted: bool,
     /// For `timers`: a timer unit of the group; may be repeated.
     #[arg(long, value_name = "UNIT")]
     pub timer: Vec<String>,
@@ -73,6 +79,8 @@ pub enum Action {
     Premount,
     /// Fail if a mount point shows another file system (hotspare-mounts@.service).
     Mounts,
+    /// Write closed files to the storage at once (hotspare-writeback@.service).
+    Writeback,
     /// Make the unmounted mount points writable for a package operation.
     Unprotect,
     /// Write-protect them again.

@@ -29,6 +29,7 @@ mod systemd;
 mod thread;
 mod timers;
 mod warmup;
+mod writeback;
 
 use addresses::Addresses;
 use args::{Action, Args};
@@ -68,6 +69,10 @@ pub fn main() -> ExitCode {
         Action::Seal => seal::create_sealed(&args.slice()),
         Action::Premount => premount::run(&args),
         Action::Mounts => premount::finish(&args.group, &args.mount),
+        Action::Writeback => {
+            let root = args.watch.context(Exit::Usage, "--watch is missing")?;
+            writeback::run(&args.group, &root, args.encrypted)
+        }
         Action::Unprotect => mount_point::suspend(),
         Action::Protect => Ok(mount_point::resume()),
         Action::Timers => timers::advance_stamps(&args.timer),

@@ -38,3 +38,9 @@ pub fn is_suspendable(group: &str) -> bool {
         .is_ok_and(|list| list.len() > 0);
     suspendable_marker(group).exists() && !has_external
 }
+
+/// Returns the directory for the closed files that this node could not replicate before it lost the lease.
+#[must_use]
+pub fn unreplicated_directory(group: &str) -> PathBuf {
+    format!("{}/{group}.unreplicated", hotspare_os::paths::GATE_STATE).into()
+}

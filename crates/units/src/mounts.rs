@@ -25,6 +25,7 @@ pub(crate) struct MountSource<'a> {
     pub replicated: bool,
     /// It is a directory that must not be created empty if it is missing.
     pub must_exist: bool,
+    pub is_encrypted: bool,
 }
 
 /// Returns all mounts of a group.
@@ -85,7 +86,7 @@ pub fn with_devices(group: &Group) -> Vec<(&Mount, String)> {
 pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> Files {
     let unit = mount.unit();
     let place = value(&mount.mount_point);
-    let premount = group.premount(mount);
+    let premount = group.of_mount("fsck", mount);
     let is_outer = outer(group).any(|outer| outer.mount_point == mount.mount_point);
     let is_device = source.path.starts_with("/dev/");
     let common = UnitFile::default()
@@ -115,6 +116,7 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     .option("--fs-type", is_device.then_some(&mount.kind))
     .stop_timeout(10);
 
+    let writeback = is_device.then(|| group.of_mount("writeback", mount));
     let root = if is_device { INDIRECT_ROOT } else { "" };
     // XFS would refuse the volume while a backup of it is mounted.
     let ignores_uuid = (source.replicated && mount.kind == "xfs").then_some("nouuid");
@@ -128,6 +130,7 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     .set("Requires", &premount)
     .after(&premount)
     .wants(group.tmpfiles())
+    .each("Upholds", &writeback)
     .essential(group, &unit)
     .section("Mount")
     .set("What", format!("{root}{path}"))
@@ -141,7 +144,34 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     .each("LazyUnmount", source.replicated.then_some("yes"))
     .set("TimeoutSec", 60);
 
-    Files::from([(unit, file), (premount, service)])
+    let mut files = Files::from([(unit, file), (premount, service)]);
+    files.extend(writeback.map(|name| (name, writeback_unit(group, source, mount))));
+    files
+}
+
+/// Renders the service that flushes closed files. It outlives the lease, but writes nothing that the kernel would not.
+fn writeback_unit(group: &UnitNames, source: &MountSource, mount: &Mount) -> UnitFile {
+    let place = value(&mount.mount_point);
+    new_unit(
+        "A file that a service has closed survives a failover",
+        format!("Write-back of closed files in {place}"),
+    )
+    .manual("hotspare-gate(8)")
+    .set("ConditionPathIsMountPoint", place)
+    .no_defaults()
+    .after(mount.unit())
+    .set("StopPropagatedFrom", mount.unit())
+    .no_start_limit()
+    .ignore_isolate()
+    .section("Service")
+    .in_own_slice()
+    .run_gate(group, "writeback")
+    .option("--watch", [&mount.mount_point])
+    .and_all(source.is_encrypted.then_some("--encrypted"))
+    .restart("on-failure", "1")
+    .stop_timeout(10)
+    .no_core()
+    .harden()
 }
 
 /// Renders the services that run between the mounts and the members, if the group has mounts.

@@ -67,11 +67,11 @@ impl UnitNames<'_> {
         format!("hotspare-mounts@{self}.service")
     }
 
-    /// Returns the service that prepares `mount`. A path that is too long for a unit name is replaced by its hash.
-    pub fn premount(&self, mount: &Mount) -> String {
+    /// Returns the instance of a service for `mount`. A path that is too long for a unit name is replaced by its hash.
+    pub fn of_mount(&self, template: &str, mount: &Mount) -> String {
         let path = &mount.mount_point;
         shorten(
-            format!("hotspare-fsck@{}", unit_of_path(path, "service")),
+            format!("hotspare-{template}@{}", unit_of_path(path, "service")),
             &digest_of(path.as_bytes()),
         )
     }

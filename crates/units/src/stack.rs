@@ -27,6 +27,7 @@ pub(crate) fn render(group: &UnitNames, volume: &Volume) -> Files {
         );
     }
 
+    let is_encrypted = volume.stack.key_file.is_some();
     let content = volume.content_device();
     let logical = volume
         .stack
@@ -47,6 +48,7 @@ pub(crate) fn render(group: &UnitNames, volume: &Volume) -> Files {
                 ready: &ready,
                 replicated: true,
                 must_exist: false,
+                is_encrypted,
             },
             mount,
         ));
@@ -60,6 +62,7 @@ pub(crate) fn render(group: &UnitNames, volume: &Volume) -> Files {
             ready,
             replicated: true,
             must_exist: crate::held_back::is_managed(group, volume),
+            is_encrypted,
         };
         files.extend(mounts::render(group, &source, &bind.mount));
     }

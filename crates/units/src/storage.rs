@@ -25,6 +25,7 @@ pub fn render(group: &UnitNames, files: &mut Files) {
                 ready: &UnitFile::default().assert_reserved(group, n),
                 replicated: false,
                 must_exist: false,
+                is_encrypted: device.starts_with("/dev/mapper/"),
             };
             files.extend(mounts::render(group, &source, mount));
         }
