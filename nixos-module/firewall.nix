@@ -2,7 +2,7 @@
 { config, lib, ... }:
 let
   cfg = config.services.hotspare;
-  inherit (import ./topology.nix { inherit config lib; }) usesOptions volumePorts;
+  inherit (import ./topology.nix { inherit config lib; }) localGroups usesOptions volumePorts;
 
   arbiterPort = cfg.port + 1;
   allowedUDPPorts =
@@ -15,7 +15,8 @@ let
     else
       [ arbiterPort ];
   allowedTCPPorts = lib.optionals cfg.enable (
-    if cfg.firewallVolumePorts == null then volumePorts else cfg.firewallVolumePorts
+    (if cfg.firewallVolumePorts == null then volumePorts else cfg.firewallVolumePorts)
+    ++ lib.optional (!usesOptions || lib.any (group: group.replica != null) (lib.attrValues localGroups)) cfg.port
   );
 
   # The iptables firewall drops all input while it rebuilds its chain, which can outlast a lease.
@@ -56,7 +57,7 @@ in
     warnings = lib.optionals config.networking.firewall.enable (
       lib.optional (!cfg.openFirewall) ''
         The firewall may block hotspare's cluster traffic.
-        Set services.hotspare.openFirewall = true, or allow UDP ports ${toString allowedUDPPorts} and the TCP port of each volume between the nodes.''
+        Set services.hotspare.openFirewall = true, or allow UDP ports ${toString allowedUDPPorts} and the TCP ports of the volumes and databases between the nodes.''
       ++
         lib.optional (cfg.enable && cfg.openFirewall && !usesOptions && cfg.firewallVolumePorts == null)
           ''

@@ -45,7 +45,7 @@ in
     port = mkOption {
       type = types.ints.between 1 65533;
       default = 7400;
-      description = "First of the three UDP ports that the daemons use. By default, volumes use the TCP ports that follow.";
+      description = "First of the three UDP ports that the daemons use. Databases without TLS replicate on the TCP port with this number. By default, volumes use the TCP ports after the three.";
     };
     nodes = attrsOf (types.submodule (import ./node.nix lib)) "All nodes of the cluster, by host name.";
     quorumDisks = attrsOf (types.submodule quorumDisk) "Shared SCSI disks that can be the third voter of two nodes, by the name that {command}`hotspare-arbiter --format-disk` prints. A second disk is only needed to replace the first.";

@@ -12,6 +12,8 @@ from nspawn import Nspawn
 # These describe the test host, which may be busy or short of space, and has no time service. nspawn mounts the last one from it.
 HOST_SUBJECTS = ("processors", "memory", "disks", "clock", "/run/host/os-release")
 HOST_CAUSES = ("near-miss", "link-quality", "slow-disk")
+# This notice follows a scenario's own fault, and lasts until an operator has seen to it.
+KEPT_WRITES = "that a failover may have lost are kept in"
 # The installed monitor needs longer to confirm a finding than most scenarios run.
 SAMPLE = """type hotspare-health >/dev/null 2>&1 || { echo []; exit; }  # its package is optional
 export RUNTIME_DIRECTORY=$(mktemp -dp /run); hotspare-health --every 20ms >/dev/null 2>&1 &
@@ -31,7 +33,7 @@ def status_alarms(cluster: dict) -> list[str]:
     found: list[str] = []
     for finding in (it for answer in cluster["answers"] for it in answer["findings"]):
         is_about_host = finding["reported"] in HOST_CAUSES or any(f"{it}: " in finding["text"] for it in HOST_SUBJECTS)
-        found += [] if is_about_host else ["; ".join([finding["text"], *finding["reasons"], *finding["actions"][:1]])]
+        found += [] if is_about_host or KEPT_WRITES in finding["text"] else ["; ".join([finding["text"], *finding["reasons"], *finding["actions"][:1]])]
     return found
 
 

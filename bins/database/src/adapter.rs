@@ -152,6 +152,8 @@ pub trait Adapter {
     fn is_dual_stack(&self) -> bool {
         false
     }
+    /// Returns the port on which the server listens, without a query.
+    fn port(&self) -> Result<u16>;
     /// Replaces the local session with a new one, and returns the port that the server uses.
     fn log_in(&mut self) -> Result<u16>;
     /// Closes the local session if it could occupy the only connection that is reserved for administrators.

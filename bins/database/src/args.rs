@@ -25,6 +25,8 @@ pub enum Command {
     Promote { group: String },
     /// Replicate from the primary, and rewind or clone when necessary (cluster-follow.service).
     Follow { group: String },
+    /// Encrypt the connections between servers that have no TLS (hotspare-tunnel@.service).
+    Tunnel,
     /// Print, as JSON, what `hotspare setup` needs to know about the database of UNIT.
     Inspect { unit: String },
     /// Restart the database of UNIT as a writable, standalone server.

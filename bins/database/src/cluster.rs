@@ -1,7 +1,7 @@
 //! The group's configuration, its replication credentials and the connection to the lease client.
 
-use crate::error;
 use crate::unit::Unit;
+use crate::{error, tunnel};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::id::majority;
@@ -12,10 +12,12 @@ use hotspare_ipc::status::links;
 use hotspare_ipc::{Client, ControlError, ControlReply, ControlRequest, GroupStatus, gate_files};
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
-use hotspare_wire::{Key, PublicKey};
-use std::net::IpAddr;
+use hotspare_wire::{Key, PublicKey, Release};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -26,6 +28,8 @@ pub struct Peer {
     pub id: u64,
     pub key: PublicKey,
     pub links: Vec<IpAddr>,
+    /// The local address that leads to its server through the tunnel.
+    pub tunnel: SocketAddr,
     /// The account for replication between this node and the peer, in either direction.
     pub account: String,
     /// Both nodes derive it from their keys, so it is never distributed.
@@ -33,8 +37,9 @@ pub struct Peer {
 }
 
 impl Peer {
-    fn new(me: &Node, node: &Node, key: &Key, purpose: &str) -> Result<Self> {
-        let Some(secret) = key.shared_secret(&node.key, purpose) else {
+    fn new(config: &Config, group: &str, me: &Node, node: &Node, key: &Key) -> Result<Self> {
+        let purpose = format!("replication of {}/{group}", config.cluster);
+        let Some(secret) = key.shared_secret(&node.key, &purpose) else {
             fail!(No, "the key of {} is invalid", node.name);
         };
         Ok(Self {
@@ -42,14 +47,53 @@ impl Peer {
             id: node.id.0,
             key: node.key,
             links: node.link_addresses().collect(),
+            tunnel: tunnel::entrance(group, &node.name, config.port),
             account: account(me, node),
             password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
         })
     }
 
+    /// Returns whether the peer's release has the tunnel. The oldest one that can be a peer does not.
+    pub fn has_tunnel(&self) -> bool {
+        static VERSIONS: Mutex<(Option<Instant>, BTreeMap<String, String>)> =
+            Mutex::new((None, BTreeMap::new()));
+        let (read_at, versions) = &mut *VERSIONS.lock().expect("no thread panics with the lock");
+        if read_at.is_none_or(|at| at.elapsed() > REPLY_TIMEOUT)
+            && let Ok(ControlReply::Status(status)) = call(&ControlRequest::Status)
+        {
+            *read_at = Some(Instant::now());
+            versions.extend(status.versions);
+        }
+        versions.get(&self.name) != Some(&Release::OLDEST.to_string())
+    }
+
+    /// Returns the addresses of the peer's server, which listens on `port`. Only one that `has_tls` is reached directly.
+    pub fn routes(&self, port: u16, has_tls: bool) -> Vec<SocketAddr> {
+        match has_tls || !self.has_tunnel() {
+            true => Vec::from_iter(self.links.iter().map(|link| (*link, port).into())),
+            false => vec![self.tunnel],
+        }
+    }
+
+    /// Returns the first of the [`Peer::routes`] that works, with its answer.
+    pub fn reach<T>(
+        &self,
+        port: u16,
+        has_tls: bool,
+        attempt: impl Fn(SocketAddr) -> Result<T>,
+    ) -> Result<(SocketAddr, T)> {
+        if self.routes(port, has_tls) != [self.tunnel] {
+            let (link, answer) = self.reach_link(|link| attempt((link, port).into()))?;
+            return Ok(((link, port).into(), answer));
+        }
+        // A client sees only that the tunnel has closed its connection.
+        let explain = |failure| tunnel::connect(self).err().unwrap_or(failure);
+        Ok((self.tunnel, attempt(self.tunnel).map_err(explain)?))
+    }
+
     /// Returns the first link that works with its answer, or else the last error. Lossy links come last, because one
     /// can answer a query and still be unfit for replication.
-    pub fn reach<T>(&self, attempt: impl Fn(IpAddr) -> Result<T>) -> Result<(IpAddr, T)> {
+    pub fn reach_link<T>(&self, attempt: impl Fn(IpAddr) -> Result<T>) -> Result<(IpAddr, T)> {
         let mut lossy = links::query(REPLY_TIMEOUT).unwrap_or_default();
         lossy.retain(|link| link.quality.is_some_and(|it| it.loss_percent.is_some()));
         let mut links = self.links.clone();
@@ -69,6 +113,8 @@ pub struct GroupClient {
     pub me: String,
     pub id: u64,
     pub key: Key,
+    /// The tunnel connects to the local server from these addresses.
+    pub links: Vec<IpAddr>,
     pub peers: Vec<Peer>,
     /// The accounts of all pairs of candidates.
     pub accounts: Vec<String>,
@@ -93,6 +139,10 @@ fn account(one: &Node, other: &Node) -> String {
 impl GroupClient {
     /// Reads the configuration that the lease client uses. Returns `None` if the group has no adapter on this node.
     pub fn load(name: &str) -> Result<Option<Self>> {
+        Ok(Self::load_all()?.into_iter().find(|it| it.group == name))
+    }
+
+    pub fn load_all() -> Result<Vec<Self>> {
         let path = Path::new(paths::CONFIG);
         let digest = active_digest();
         let text = active_config::text(path, digest.as_deref());
@@ -104,8 +154,8 @@ impl GroupClient {
             None => active_config::load(path)?,
         };
         let me = identity::this_node(&config, None)?;
-        let group = config.groups_of(&me.name).find(|group| group.name == name);
-        group.map_or(Ok(None), |group| Self::new(&config, me, group, digest))
+        let load = |group| Self::new(&config, me, group, digest.clone()).transpose();
+        config.groups_of(&me.name).filter_map(load).collect()
     }
 
     fn new(
@@ -123,7 +173,6 @@ impl GroupClient {
         };
 
         let key = identity::load_key(config, me)?;
-        let purpose = format!("replication of {}/{}", config.cluster, group.name);
         let nodes: Vec<&Node> = group
             .candidates
             .iter()
@@ -139,10 +188,11 @@ impl GroupClient {
             group: group.name.clone(),
             me: me.name.clone(),
             id: me.id.0,
+            links: me.link_addresses().collect(),
             peers: nodes
                 .iter()
                 .filter(|node| node.id != me.id)
-                .map(|node| Peer::new(me, node, &key, &purpose))
+                .map(|node| Peer::new(config, &group.name, me, node, &key))
                 .collect::<Result<_>>()?,
             accounts: pairs.collect(),
             unit: Unit(replica.unit.clone()),

@@ -9,6 +9,7 @@
 
 mod adapter;
 mod args;
+mod channel;
 mod cluster;
 mod data_directory;
 mod disk_probe;
@@ -22,6 +23,7 @@ mod select;
 mod session;
 mod settings;
 mod standby;
+mod tunnel;
 mod unit;
 mod valkey;
 mod watcher;
@@ -84,6 +86,7 @@ fn execute(command: Command) -> Result {
             }
             Ok(())
         }
+        Command::Tunnel => tunnel::run(),
         Command::Inspect { unit } => inspect(&Unit(unit)),
         Command::Release { unit } => release(&Unit(unit)),
     }

@@ -37,7 +37,7 @@ use hotspare_daemon::say_error;
 use hotspare_ipc::replica::Inspection;
 use hotspare_os::prelude::*;
 use instance::{Instance, password};
-use origin::{FILTERED, ORIGIN, Origin};
+use origin::{ORIGIN, Origin};
 pub use quiesce::quiesce;
 use stamps::Stamps;
 use std::path::PathBuf;
@@ -303,18 +303,11 @@ impl Adapter for Mariadb {
         let instance = &self.instance;
         instance.directory().ensure_whole()?;
         if !instance.has(ORIGIN) {
-            if instance.has("master.info") {
-                let was_filtered = instance.has(FILTERED);
-                self.set_origin(if was_filtered {
-                    Origin::Incomplete
-                } else {
-                    Origin::Standby
-                })?;
-            } else {
+            // Nothing shows whether an existing replica has its primary's rows, so it is cloned too.
+            if !instance.has("master.info") {
                 instance.import_binary_log()?;
-                self.set_origin(Origin::Standalone)?;
             }
-            instance.remove(FILTERED)?;
+            self.set_origin(Origin::Standalone)?;
         }
         let origin = self.origin()?;
         if origin == Origin::Standby {
@@ -390,6 +383,10 @@ impl Adapter for Mariadb {
         true
     }
 
+    fn port(&self) -> Result<u16> {
+        self.instance.port()
+    }
+
     fn log_in(&mut self) -> Result<u16> {
         self.client = None;
         let found = self.query("SELECT @@port AS port;")?;
@@ -450,13 +447,8 @@ impl Adapter for Mariadb {
         primary: &Peer,
         own: &Settings,
     ) -> Result<Settings> {
-        let credentials = self.instance.credentials(cluster, primary)?;
-        let read = |link| {
-            self.instance
-                .remote(&credentials, link, LOCAL_TIMEOUT)?
-                .query(variables::SELECT)
-        };
-        let (_, found) = primary.reach(read)?;
+        let instance = &self.instance;
+        let (_, found) = instance.ask(cluster, primary, variables::SELECT, LOCAL_TIMEOUT)?;
         Ok(settings::common(own, &variables::settings(&found)))
     }
 
@@ -741,7 +733,7 @@ impl Adapter for Mariadb {
         for peer in &cluster.peers {
             self.grant(peer, "localhost", LOCAL_PRIVILEGES)?;
             accounts.push(format!("\"'{}'@'localhost'\"", peer.account));
-            for link in &peer.links {
+            for link in peer.links.iter().chain(&cluster.links) {
                 let privileges =
                     "REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, PROCESS, SELECT";
                 self.grant(peer, &link.to_string(), privileges)?;

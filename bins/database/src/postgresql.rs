@@ -30,7 +30,7 @@ use hotspare_core::eligibility::Reason;
 use hotspare_ipc::replica::Inspection;
 use hotspare_os::prelude::*;
 use instance::Instance;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// The settings that name certificates or keys.
@@ -63,7 +63,7 @@ pub struct Postgresql {
     /// The value of `synchronous_standby_names` that is confirmed to be in effect in this session's server.
     confirmed: Option<String>,
     /// The link on which the primary last answered.
-    link: Option<IpAddr>,
+    link: Option<SocketAddr>,
     parameters: parameters::Cache,
     takeover: Option<archive::Takeover>,
     /// When the server loaded the configuration with which it last offered TLS.
@@ -224,6 +224,10 @@ impl Adapter for Postgresql {
             "listen_addresses",
             self.instance.setting("listen_addresses")?,
         ))
+    }
+
+    fn port(&self) -> Result<u16> {
+        self.instance.port()
     }
 
     fn log_in(&mut self) -> Result<u16> {
@@ -489,7 +493,7 @@ impl Adapter for Postgresql {
         if self.instance.read(ORIGIN)? == STANDALONE {
             return Ok(());
         }
-        let mut links = primary.links.clone();
+        let mut links = self.instance.routes(primary)?;
         links.sort_by_key(|link| Some(*link) != self.link);
         // A slot stays busy until the primary notices that its connection is dead.
         let source = self.instance.conninfo(cluster, primary, &links)?;

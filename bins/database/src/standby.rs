@@ -7,7 +7,7 @@ mod data_check;
 use crate::adapter::{Adapter, Observation};
 use crate::cluster::{GroupClient, LeaseClient, Peer, runtime_file};
 use crate::data_directory::is_full;
-use crate::select;
+use crate::{select, tunnel};
 use hotspare_daemon::say_error;
 use hotspare_ipc::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_os::atomic_file;
@@ -142,6 +142,7 @@ impl Standby<'_> {
             .is_none_or(|at| at.elapsed() >= MAINTENANCE_INTERVAL)
         {
             self.maintained_at = Some(Instant::now());
+            tunnel::publish_port(&self.cluster.group, self.adapter.port()?)?;
             self.adapter.maintain(self.cluster)?;
         }
 

@@ -8,6 +8,7 @@ mod inspect;
 mod instance;
 mod parameters;
 mod resp;
+mod unreplicated;
 
 use crate::adapter::{
     Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait, finding,
@@ -21,7 +22,7 @@ use hotspare_ipc::replica::Inspection;
 use hotspare_os::prelude::*;
 use instance::Instance;
 use resp::Fields;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -126,12 +127,8 @@ fn has_limits(parameters: &Fields, min_replicas: Option<&str>) -> bool {
     min_replicas == Some(parameters.text(MIN_REPLICAS)) && parameters.text(LAG_PARAMETER) == LAG_MAX
 }
 
-fn connect(peer: &Peer, link: IpAddr, port: u16) -> Result<resp::Connection> {
-    resp::Connection::open(
-        SocketAddr::new(link, port),
-        Some((&peer.account, &peer.password)),
-        REMOTE_TIMEOUT,
-    )
+fn connect(peer: &Peer, route: SocketAddr) -> Result<resp::Connection> {
+    resp::Connection::open(route, Some((&peer.account, &peer.password)), REMOTE_TIMEOUT)
 }
 
 impl Valkey {
@@ -166,10 +163,6 @@ impl Valkey {
         self.with(|connection| connection.call(command))
     }
 
-    fn port(&self) -> Result<u16> {
-        Ok(self.instance.settings()?.port())
-    }
-
     /// Counts the replicas that have the last stamp in an append-only file, without waiting. `INFO` does not show which
     /// replicas have such a file, and `WAITAOF` counts all of them on a connection that has not written.
     fn count_confirmations(&mut self) -> Result<u64> {
@@ -186,10 +179,10 @@ impl Valkey {
             .unwrap_or(0))
     }
 
-    /// Returns a link on which `primary` is writable.
-    fn find_link(&self, primary: &Peer) -> Result<IpAddr> {
-        let port = self.port()?;
-        let (link, state) = primary.reach(|link| read_state(&mut connect(primary, link, port)?))?;
+    /// Returns an address on which `primary` is writable.
+    fn find_link(&self, primary: &Peer) -> Result<SocketAddr> {
+        let read = |route| read_state(&mut connect(primary, route)?);
+        let (link, state) = primary.reach(self.port()?, false, read)?;
         ensure!(
             state.info.text("role") == "master",
             No,
@@ -231,6 +224,10 @@ impl Adapter for Valkey {
         Ok(("bind", self.instance.settings()?.get("bind", "*").into()))
     }
 
+    fn port(&self) -> Result<u16> {
+        Ok(self.instance.settings()?.port())
+    }
+
     fn log_in(&mut self) -> Result<u16> {
         self.connection = None;
         self.call(&["INFO", "server"])?;
@@ -251,8 +248,11 @@ impl Adapter for Valkey {
 
     /// The replication account must not read the configuration, so this continues as the default user.
     fn settings_of(&mut self, _: &GroupClient, primary: &Peer, own: &Settings) -> Result<Settings> {
+        if !primary.has_tunnel() {
+            return Ok(own.clone()); // the password would not be encrypted
+        }
         let configured = self.instance.settings()?;
-        let mut connection = connect(primary, self.find_link(primary)?, configured.port())?;
+        let mut connection = connect(primary, self.find_link(primary)?)?;
         let login = ["AUTH", "default", configured.get(parameters::PASSWORD, "")];
         let found = match connection.pipeline(&[&login])?.remove(0) {
             Ok(_) => parameters::read(&mut connection)?,
@@ -296,7 +296,9 @@ impl Adapter for Valkey {
             Watcher::start(
                 cluster,
                 peer,
-                move |link| connect(&standby, link, port),
+                port,
+                false,
+                move |route| connect(&standby, route),
                 read_state,
             )
         });
@@ -325,6 +327,7 @@ impl Adapter for Valkey {
             "#!lua name=hotspare\nredis.register_function('hotspare_stamp_{generation}_{number}', function() end)"
         );
         self.confirmations = Some(self.count_confirmations()?);
+        unreplicated::mark_primary(&self.instance)?;
 
         self.with(|connection| {
             let memory = Fields::from_pairs(&connection.call(&["CONFIG", "GET", "maxmemory"])?);
@@ -409,6 +412,10 @@ impl Adapter for Valkey {
         Ok(replication)
     }
 
+    fn checkpoint(&mut self) -> Result {
+        unreplicated::mark_handover(&self.instance)
+    }
+
     /// Creates the peer's account, which can replicate and read the replication state. A restart deletes it.
     fn maintain(&mut self, cluster: &GroupClient) -> Result {
         for Peer {
@@ -453,7 +460,10 @@ impl Adapter for Valkey {
         }
 
         let State { info, stamp } = self.with(read_state)?;
-        let streams = hears_primary(&info) || info.number("master_sync_in_progress") == 1;
+        let source = info.text("master_host");
+        let routes = primary.routes(self.port()?, false);
+        let streams = (hears_primary(&info) || info.number("master_sync_in_progress") == 1)
+            && routes.iter().any(|it| it.ip().to_string() == source);
         // A synchronization would overwrite data that was never managed here, so that is set aside first.
         if streams || (stamp.is_none() && info.has_keys()) {
             return Ok(());
@@ -463,13 +473,14 @@ impl Adapter for Valkey {
         };
 
         // A full synchronization stores a snapshot next to the old data.
-        let source = read_state(&mut connect(primary, link, self.port()?)?)?.info;
+        let source = read_state(&mut connect(primary, link)?)?.info;
         if source.text("master_replid") != info.text("master_replid") {
             for path in &self.directories()? {
                 ensure_space(&[(path, source.number("aof_base_size"))])?;
             }
         }
 
+        unreplicated::keep(&self.instance, info.has_keys())?;
         self.connected_at = Some(Instant::now());
         self.maintain(cluster)?;
         self.call(&[
@@ -480,8 +491,12 @@ impl Adapter for Valkey {
             "masterauth",
             &primary.password,
         ])?;
-        self.call(&["REPLICAOF", &link.to_string(), &self.port()?.to_string()])
-            .map(drop)
+        self.call(&[
+            "REPLICAOF",
+            &link.ip().to_string(),
+            &link.port().to_string(),
+        ])
+        .map(drop)
     }
 
     /// The empty server then synchronizes by itself.

@@ -2,7 +2,7 @@
 
 use crate::cluster::{GroupClient, Peer};
 use hotspare_os::prelude::*;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,24 +20,24 @@ pub struct Watcher<T> {
 }
 
 impl<T: Clone + Send + 'static> Watcher<T> {
-    /// Connects to each of the peer's links in turn, and calls `ask` on the connection until it fails.
+    /// Connects to each of the [`Peer::routes`] in turn, and calls `ask` on the connection until it fails.
     pub fn start<C: 'static>(
         cluster: &GroupClient,
         peer: &Peer,
-        connect: impl Fn(IpAddr) -> Result<C> + Send + 'static,
+        port: u16,
+        has_tls: bool,
+        connect: impl Fn(SocketAddr) -> Result<C> + Send + 'static,
         ask: fn(&mut C) -> Result<T>,
     ) -> Watcher<T> {
         let latest = Arc::new(Mutex::new(None));
-        let links = peer.links.clone();
+        let standby = peer.clone();
         let shared = Arc::downgrade(&latest);
         thread::spawn(move || {
-            for link in links
-                .into_iter()
-                .cycle()
-                .take_while(|_| shared.strong_count() > 0)
-            {
-                if let Ok(mut connection) = connect(link) {
-                    while publish(&shared, ask(&mut connection).ok()) {
+            let routes = || standby.routes(port, has_tls);
+            let all = std::iter::repeat_with(routes).take_while(|it| !it.is_empty());
+            for route in all.flatten().take_while(|_| shared.strong_count() > 0) {
+                if let Ok(mut connection) = connect(route) {
+                    while publish(&shared, ask(&mut connection).ok()) && routes().contains(&route) {
                         thread::sleep(POLL_INTERVAL);
                     }
                 }

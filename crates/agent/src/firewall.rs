@@ -30,10 +30,13 @@ struct Ports {
 
 impl Ports {
     fn all(config: &Config) -> Vec<Ports> {
-        let tcp = config.volumes().map(|(_, volume)| Ports {
+        let mut tcp = Vec::from_iter(config.groups.iter().flat_map(|it| config.tcp_ports(it)));
+        tcp.sort_unstable();
+        tcp.dedup();
+        let tcp = tcp.into_iter().map(|port| Ports {
             protocol: "tcp",
-            first: volume.port,
-            last: volume.port,
+            first: port,
+            last: port,
         });
         [Ports {
             protocol: "udp",

@@ -52,7 +52,11 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result {
         stop_daemons()?;
         run_if_present(
             "stop",
-            &["hotspare-replicate@*.service", "cluster-follow*.service"],
+            &[
+                "hotspare-replicate@*.service",
+                "cluster-follow*.service",
+                "hotspare-tunnel@*",
+            ],
         )?;
         for replica in groups.iter().flat_map(|group| &group.replica) {
             run_if_present("stop", &[&replica.unit])?;

@@ -40,7 +40,7 @@ fn needed_ports(config: &Config, from: &Node, to: &Node) -> BTreeSet<(u16, bool)
         }
         if group.candidates.contains(&to.name) {
             ports.extend([(config.port, false), (config.port + 2, false)]);
-            ports.extend(group.volumes.iter().map(|volume| (volume.port, true)));
+            ports.extend(config.tcp_ports(group).into_iter().map(|port| (port, true)));
         }
     }
     ports
@@ -84,10 +84,10 @@ impl PortTest {
         let mut listeners = BTreeMap::new();
         let mut skipped = Vec::new();
         for name in nodes {
-            let volumes = config.groups_of(name).flat_map(|group| &group.volumes);
+            let groups = config.groups_of(name);
             let request = NodeRequest::Listen {
                 token,
-                tcp_ports: volumes.map(|volume| volume.port).collect(),
+                tcp_ports: groups.flat_map(|it| config.tcp_ports(it)).collect(),
             };
             match hosts.hold(name, &request) {
                 Ok(Some(listener)) => listeners.extend([(name.clone(), listener)]),

@@ -403,6 +403,12 @@ impl Address {
 }
 
 impl Group {
+    /// Returns whether an adapter manages the group's replica, which needs the cluster's port for TCP too.
+    #[must_use]
+    pub fn has_adapter(&self) -> bool {
+        self.replica.as_ref().is_some_and(|it| it.adapter.is_some())
+    }
+
     /// Returns how long the primary's disk may stall while another node could take over. Disks retry for much longer
     /// before they report an error.
     #[must_use]

@@ -17,6 +17,15 @@ fn free_ports(cluster_port: u16, claimed: BTreeSet<u16>) -> impl Iterator<Item =
         .filter(move |port| !claimed.contains(port))
 }
 
+impl Config {
+    /// Lists the TCP ports on which the candidates of `group` replicate.
+    pub fn tcp_ports(&self, group: &crate::Group) -> Vec<u16> {
+        let tunnel = group.has_adapter().then_some(self.port);
+        let volumes = group.volumes.iter().map(|volume| volume.port);
+        volumes.chain(tunnel).collect()
+    }
+}
+
 /// Returns the port of each volume by name.
 pub fn assign<'a>(
     groups: &'a [RawGroup],

@@ -102,6 +102,12 @@ pub struct Inspection {
     pub has_data: bool,
     /// Equal for a database and its replicas; empty if unknown.
     pub identity: String,
+    /// It is cloned even if it is a replica already.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_clone: bool,
+    /// The tables whose rows a restart under hotspare deletes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volatile_tables: Vec<String>,
     /// Settings that must be the same on all candidates.
     pub settings: BTreeMap<String, String>,
     /// Conditions that prevent the setup, each with its fix.

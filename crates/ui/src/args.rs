@@ -426,9 +426,9 @@ pub struct Setup {
     /// application, the command proposes the other units and the directories.
     #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database", "adopt"])]
     pub units: Vec<String>,
-    /// Directory or unit that each node keeps for itself, although the application seems to need it. The command
-    /// refuses to leave other data behind.
-    #[arg(long, value_name = "DIRECTORY|UNIT")]
+    /// Directory, unit or unlogged table that is not replicated, although the application seems to need it. The
+    /// command refuses to leave other data behind.
+    #[arg(long, value_name = "NAME")]
     pub exclude: Vec<String>,
     /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
     /// one that has data, unless they already are its replicas.

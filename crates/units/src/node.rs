@@ -24,6 +24,13 @@ pub fn daemon_drop_ins(config: Option<(&Config, &str)>, votes_elsewhere: bool) -
             wants.push("hotspare-footprint.service");
         }
 
+        if config
+            .groups_of(me)
+            .any(hotspare_config::Group::has_adapter)
+        {
+            files.extend(crate::replica::tunnel(config.port));
+        }
+
         if config.voters.len() < 3 && config.runs_voter(me) && config.groups_of(me).next().is_some()
         {
             files.insert(

@@ -34,6 +34,41 @@ pub fn render(group: &UnitNames) -> Files {
     files
 }
 
+/// Renders the socket and the service that encrypt the replication of all databases without TLS.
+pub fn tunnel(port: u16) -> Files {
+    let name = |kind| format!("hotspare-tunnel@{port}.{kind}");
+    let unit = || {
+        new_unit(
+            "Encrypts the replication of databases that have no TLS",
+            "Tunnel to the databases of the other nodes".into(),
+        )
+        .manual("hotspare-database(8)")
+        .no_start_limit()
+        .ignore_isolate()
+    };
+    let socket = unit()
+        .section("Socket")
+        .set("ListenStream", port)
+        .with(&["BindIPv6Only=both", "TriggerLimitIntervalSec=0"]);
+    let service = unit()
+        .after("network.target")
+        .set("Before", "hotspare-leased.service")
+        .section("Service")
+        .in_own_slice()
+        .run("hotspare-database tunnel")
+        .with(&["StandardInput=socket", "StandardOutput=journal"])
+        .no_oom_kill()
+        .no_core()
+        .confine("CAP_DAC_READ_SEARCH")
+        .sandbox();
+    let upholds = drop_in("The tunnel runs in both roles").set("Upholds", name("socket"));
+    Files::from([
+        (name("socket"), socket),
+        (name("service"), service),
+        ("hotspare-leased.service.d/55-tunnel.conf".into(), upholds),
+    ])
+}
+
 /// The adapter's step is told the unit, so that it works even if the configuration has changed or cannot be read.
 fn replica_drop_in(group: &UnitNames, replica: &Replica) -> UnitFile {
     let unit = word(&replica.unit);

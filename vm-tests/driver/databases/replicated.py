@@ -18,6 +18,7 @@ from virtual import Virtual
 
 CONFIG = "/etc/hotspare/cluster.kdl"
 TIMEOUT = 120
+TUNNEL_PORT = 7400
 # For how many seconds of writes a failover may lose those that the database has not promised to keep.
 LOSS_WINDOW = 5
 
@@ -139,7 +140,7 @@ class Database(ABC):
 
     def cut_replication(self, node: Nspawn) -> None:
         """Silently blocks the node's connections to other databases."""
-        node.succeed(f"nft 'add table inet cut; add chain inet cut out {{ type filter hook output priority 0; }}; add rule inet cut out oif != lo tcp dport {self.PORT} drop'")
+        node.succeed(f"nft 'add table inet cut; add chain inet cut out {{ type filter hook output priority 0; }}; add rule inet cut out oif != lo tcp dport {{ {self.PORT}, {TUNNEL_PORT} }} drop'")
 
     def restore_replication(self, node: Nspawn) -> None:
         node.succeed("nft delete table inet cut")

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from nspawn import Nspawn
-from databases.replicated import CONFIG, TIMEOUT, Database, await_status, logged, on_disk
+from databases.replicated import CONFIG, TIMEOUT, TUNNEL_PORT, Database, await_status, logged, on_disk
 
 t = unittest.TestCase()
 
@@ -29,6 +29,25 @@ def start(db: Database) -> None:
         t.assertIn(0, db.rows(beta))
         if db.ORIGINAL:
             beta.succeed(f"test -e {db.ORIGINAL}")
+
+
+def encryption(db: Database, store: Callable[[Nspawn, str], object]) -> None:
+    """`store` writes a text on a node."""
+    alpha, beta = db.candidates
+    with db.step("the links carry neither data nor a password in clear"):
+        for link in ("eth1", "eth2"):
+            beta.succeed(f"systemd-run -q --unit=capture-{link} tcpdump -Z root -U --immediate-mode -i {link} -w /root/{link}.pcap tcp")
+            beta.wait_for_file(f"/root/{link}.pcap")
+        store(alpha, "ada_lovelace")
+        time.sleep(11)  # the standby logs in twice
+        beta.succeed("systemctl stop capture-eth1 capture-eth2; test $(cat /root/*.pcap | wc -c) -gt 10000")
+        beta.fail("grep -a -e ada_lovelace -e secret -e hotspare_ /root/*.pcap")
+
+    with db.step("status names the tunnel's port if a firewall blocks it"):
+        db.cut_replication(beta)
+        await_status(alpha, f"TCP port {TUNNEL_PORT}")
+        db.restore_replication(beta)
+        db.expect_protected(alpha)
 
 
 def upgrade(db: Database, debs: str) -> None:
@@ -334,13 +353,13 @@ def full_disks(db: Database, extend_log: Callable[[Nspawn], object] = lambda _: 
     db.expect_protected(beta)
 
 
-def adopt_in_strict_mode(db: Database) -> None:
+def adopt_in_strict_mode(db: Database, plan: str = "alpha is already a replica") -> None:
     """Creates the cluster from an existing pair, with beta as the primary."""
     alpha, beta = db.candidates
     with db.step("setup adopts an existing replica"):
         db.create(beta)
         db.make_replica(alpha, beta)
-        t.assertIn("alpha is already a replica", db.set_up("--strict"))
+        t.assertIn(plan, db.set_up("--strict"))
         db.expect_protected(beta)
         t.assertIn(0, db.rows(alpha))
 

@@ -1,4 +1,4 @@
-# `hotspare setup --database --strict` refuses an unsafe MariaDB and adopts an existing replica. A commit never completes on
+# `hotspare setup --database --strict` refuses an unsafe MariaDB and clones an existing replica. A commit never completes on
 # one node alone. Overridden options and replication filters are refused, and a clone ignores the user's backup options.
 # Writes resume after the standby's acknowledgements were lost.
 # lab-packages: mariadb-server mariadb-backup openssh-server
@@ -38,8 +38,8 @@ with subtest("setup refuses options that would override the adapter's, and filte
 
 for node in (alpha, beta):
     node.copy_text("/etc/mysql/conf.d/backup.cnf", "[mariadb-backup]\ndatabases-exclude = shop\nincremental-dir = /missing\n")
-situations.adopt_in_strict_mode(db)
-t.assertEqual(logged(alpha, "cloning"), 0)
+situations.adopt_in_strict_mode(db, "alpha will clone beta")
+t.assertEqual(logged(alpha, "cloning"), 1)
 db.assert_has_all(beta)
 
 

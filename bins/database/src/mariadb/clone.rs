@@ -13,7 +13,7 @@ use crate::data_directory::ensure_space;
 use crate::{error, process};
 use hotspare_os::prelude::*;
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -31,7 +31,7 @@ pub fn clone(
     instance: &Instance,
     cluster: &GroupClient,
     primary: &Peer,
-    link: IpAddr,
+    route: SocketAddr,
     progress: &mut dyn FnMut(u8),
 ) -> Result {
     instance
@@ -39,9 +39,9 @@ pub fn clone(
         .map_or(Ok(()), |problem| Err(error(problem)))?;
 
     let credentials = instance.credentials(cluster, primary)?;
-    let mut session = instance.remote(&credentials, link, LOCAL_TIMEOUT)?;
+    let mut session = instance.remote(&credentials, route, LOCAL_TIMEOUT)?;
     let fresh = instance.create_clone_directory()?;
-    let receiver = request(instance, cluster, primary, link, &mut session)?;
+    let receiver = request(instance, cluster, primary, &mut session)?;
     let socket = receiver
         .socket()
         .context(Exit::OsErr, "cannot duplicate a socket")?;
@@ -90,11 +90,10 @@ fn request(
     instance: &Instance,
     cluster: &GroupClient,
     primary: &Peer,
-    link: IpAddr,
     session: &mut Client,
 ) -> Result<Receiver> {
     let port = instance.port()?;
-    let any = if link.is_ipv4() {
+    let any = if cluster.links.iter().all(IpAddr::is_ipv4) {
         IpAddr::from(Ipv4Addr::UNSPECIFIED)
     } else {
         Ipv6Addr::UNSPECIFIED.into()

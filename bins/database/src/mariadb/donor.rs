@@ -1,9 +1,10 @@
 //! Sends a physical backup of the primary to a standby that has asked for a clone.
 
-use super::channel::{HANDSHAKE_TIMEOUT, Kind, MESSAGE_MAX, Sender};
+use super::channel::{Kind, Sender};
 use super::client::Client;
 use super::instance::Instance;
 use super::pipe;
+use crate::channel::{HANDSHAKE_TIMEOUT, MESSAGE_MAX};
 use crate::cluster::{GroupClient, Peer};
 use crate::error;
 use hotspare_daemon::say_error;
@@ -24,7 +25,7 @@ pub fn send(instance: &Instance, cluster: &GroupClient, standby: &Peer) -> Resul
             TcpStream::connect_timeout(&(link, port).into(), HANDSHAKE_TIMEOUT).map_err(error)?;
         Sender::open(socket, &cluster.key, &standby.key).map_err(error)
     };
-    let (_, mut sender) = standby.reach(connect).context(
+    let (_, mut sender) = standby.reach_link(connect).context(
         Exit::Unavailable,
         format!("cannot connect to its port {port}"),
     )?;

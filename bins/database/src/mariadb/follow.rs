@@ -9,7 +9,7 @@ use super::instance::password;
 use super::{Mariadb, Origin, applied, saved};
 use crate::cluster::{GroupClient, Peer};
 use hotspare_os::prelude::*;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// How long the replication threads get to connect before they are started again.
@@ -65,17 +65,12 @@ impl Mariadb {
         &self,
         cluster: &GroupClient,
         primary: &Peer,
-    ) -> Result<(IpAddr, Values)> {
-        let credentials = self.instance.credentials(cluster, primary)?;
+    ) -> Result<(SocketAddr, Values)> {
         let sql = format!(
             "SELECT @@read_only AS read_only, CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied; \
                  {SELECT_STAMP}"
         );
-        let (link, state) = primary.reach(|link| {
-            self.instance
-                .remote(&credentials, link, REMOTE_TIMEOUT)?
-                .query(&sql)
-        })?;
+        let (link, state) = self.instance.ask(cluster, primary, &sql, REMOTE_TIMEOUT)?;
 
         ensure!(!state.is_on("read_only"), No, "it is not writable yet");
         ensure!(
@@ -100,6 +95,13 @@ impl Mariadb {
 
         let state = self.state()?;
         let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
+        let routes = primary.routes(self.instance.port()?, self.instance.has_tls());
+        if streams
+            && routes == [primary.tunnel]
+            && state.text("Master_Host") != routes[0].ip().to_string()
+        {
+            return self.query("STOP SLAVE IO_THREAD;").map(drop); // the connection is not encrypted
+        }
         let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
         if (streams && state.is_on("Slave_SQL_Running"))
             || diverged
@@ -128,13 +130,14 @@ impl Mariadb {
             self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
         }
 
-        let tls = u8::from(self.instance.option("ssl") != "FALSE");
+        let tls = u8::from(self.instance.has_tls());
         self.query(&format!(
             "SET GLOBAL gtid_slave_pos = '{position}'; \
-             CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \
+             CHANGE MASTER TO master_host = '{}', master_port = {}, master_user = '{}', master_password = '{}', \
              master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0, \
              master_ssl = {tls}; START SLAVE;",
-            self.instance.option("port"),
+            link.ip(),
+            link.port(),
             primary.account,
             password(primary)
         ))

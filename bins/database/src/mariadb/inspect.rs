@@ -1,7 +1,7 @@
 //! Checks whether `hotspare setup` can manage a server.
 
 use super::instance::{BINARY_LOG, Instance, filter_problem};
-use super::{FILTERED, Mariadb, ORIGIN, options, variables};
+use super::{Mariadb, ORIGIN, options, variables};
 use crate::data_directory::ensure_space;
 use crate::unit::Unit;
 use hotspare_ipc::replica::Inspection;
@@ -142,7 +142,6 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     if !has_filter {
         // The option files may have changed since the start.
         let filter = running_filter(server)?;
-        has_filter = filter.is_some();
         found.problems.extend(filter.map(filter_problem));
     }
 
@@ -150,23 +149,13 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     found.problems.extend(options::named_connection_problem(
         &instance.read(NAMED_CONNECTIONS)?,
     ));
-    if has_filter && is_replica && !instance.has(ORIGIN) {
-        instance.write(FILTERED, "")?;
-        found.problems.push(
-            "this replica may lack writes, so it will be cloned once the filter is removed".into(),
-        );
-    }
 
     if !instance.has(ORIGIN) {
         found.settings.remove(variables::PLUGINS); // a clone copies those from `INSTALL SONAME`
-        if !found.has_data && !is_replica {
+        if !found.has_data || is_replica {
             found.settings.remove(variables::ACCOUNTS);
         }
-        found.notes.push(
-            "The tables of an existing replica are not verified. Clone it again if it \
-             was made from a dump."
-                .into(),
-        );
+        found.needs_clone = true;
         inspect_binary_log(server, is_replica, &mut found)?;
     }
     found.notes.push(

@@ -1,6 +1,6 @@
 //! Locates a MariaDB server from its unit, and accesses its files and programs.
 
-use super::client::{Client, LOCAL_OPTIONS, SESSION_OPTIONS};
+use super::client::{Client, LOCAL_OPTIONS, SESSION_OPTIONS, Values};
 use super::options::{self, START_OPTIONS};
 use crate::adapter::{LOCAL_TIMEOUT, LOGIN_TIMEOUT};
 use crate::cluster::{GroupClient, Peer, runtime_file};
@@ -13,7 +13,7 @@ use hotspare_os::files;
 use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -97,6 +97,10 @@ impl Instance {
         self.option("port")
             .parse()
             .context(Exit::Config, "the port of MariaDB is invalid")
+    }
+
+    pub fn has_tls(&self) -> bool {
+        self.option("ssl") != "FALSE"
     }
 
     pub fn missing_backup_program(&self) -> Option<String> {
@@ -186,7 +190,12 @@ impl Instance {
     }
 
     /// Opens a session on another candidate.
-    pub fn remote(&self, credentials: &Path, link: IpAddr, timeout: Duration) -> Result<Client> {
+    pub fn remote(
+        &self,
+        credentials: &Path,
+        route: SocketAddr,
+        timeout: Duration,
+    ) -> Result<Client> {
         let mut command = self.program("mariadb");
         command.arg(format!("--defaults-file={}", credentials.display()));
         command.args([
@@ -194,13 +203,27 @@ impl Instance {
             "--protocol=tcp",
             "--connect-timeout=2",
             "--host",
-            &link.to_string(),
+            &route.ip().to_string(),
             "--port",
-            self.option("port"),
+            &route.port().to_string(),
         ]);
         // Since MariaDB 11.4, a client insists on TLS by default.
-        command.args((self.option("ssl") == "FALSE").then_some("--skip-ssl"));
+        command.args((!self.has_tls()).then_some("--skip-ssl"));
         Client::open(command, timeout)
+    }
+
+    /// Runs `sql` on another candidate. Returns the address that has answered, and the result.
+    pub fn ask(
+        &self,
+        cluster: &GroupClient,
+        peer: &Peer,
+        sql: &str,
+        timeout: Duration,
+    ) -> Result<(SocketAddr, Values)> {
+        let credentials = self.credentials(cluster, peer)?;
+        peer.reach(self.port()?, self.has_tls(), |route| {
+            self.remote(&credentials, route, timeout)?.query(sql)
+        })
     }
 
     /// Returns the numbered files of a log in order.

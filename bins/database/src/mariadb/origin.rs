@@ -2,8 +2,6 @@
 
 /// The file in the data directory that holds the [`Origin`].
 pub const ORIGIN: &str = "hotspare.origin";
-/// The file with which `hotspare setup` remembers that it has refused a replica because of a filter.
-pub const FILTERED: &str = "hotspare.filtered";
 
 /// Where the latest transactions in the data directory came from.
 #[derive(Clone, Copy, PartialEq, Eq)]

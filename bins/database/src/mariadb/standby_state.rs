@@ -11,17 +11,26 @@ use hotspare_os::prelude::*;
 
 pub fn watch(instance: &Instance, cluster: &GroupClient, peer: &Peer) -> Result<Watcher<Values>> {
     let credentials = instance.credentials(cluster, peer)?;
+    let port = instance.port()?;
+    let has_tls = instance.has_tls();
     let instance = instance.clone();
     let connect = move |link| instance.remote(&credentials, link, REMOTE_TIMEOUT);
-    Ok(Watcher::start(cluster, peer, connect, |client| {
-        let state = client.query(&format!(
-            "{SELECT_STAMP} SELECT @@gtid_slave_pos AS applied, @@sync_relay_log AS syncs, \
+    Ok(Watcher::start(
+        cluster,
+        peer,
+        port,
+        has_tls,
+        connect,
+        |client| {
+            let state = client.query(&format!(
+                "{SELECT_STAMP} SELECT @@gtid_slave_pos AS applied, @@sync_relay_log AS syncs, \
              @@slave_parallel_threads AS workers; \
              SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_slave_status'; {SELECT_MISCONFIGURED} {}",
-            options::select_filters()
-        ))?;
-        state.with_workers(|sql| client.query(sql))
-    }))
+                options::select_filters()
+            ))?;
+            state.with_workers(|sql| client.query(sql))
+        },
+    ))
 }
 
 /// Returns the connection if the standby durably acknowledges this primary's log, and nobody else does.

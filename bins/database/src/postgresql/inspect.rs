@@ -127,6 +127,9 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     // The audit repeats this with the number of standbys.
     if !is_managed {
         found.problems.extend(capacity_problems(server, 1)?);
+        if found.writable {
+            found.volatile_tables = unlogged_tables(server)?;
+        }
         if server.holds("current_setting('synchronous_standby_names') <> ''")? {
             found.notes.push(
                 "hotspare replaces synchronous_standby_names, so commits wait only for candidates."
@@ -147,6 +150,24 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
         .notes
         .extend(risks.map(|text| format!("Warning: {text}.")));
     Ok(found)
+}
+
+/// Lists the unlogged tables that have held rows since they were last emptied, as DATABASE.SCHEMA.TABLE.
+fn unlogged_tables(server: &mut Postgresql) -> Result<Vec<String>> {
+    const SELECT: &str = "SELECT concat(current_database(), '.', oid::regclass) FROM pg_class \
+        WHERE relpersistence = 'u' AND relkind = 'r' AND pg_relation_size(oid) > 0";
+    let databases = server.query("SELECT datname FROM pg_database WHERE datallowconn;")?;
+    let mut tables = Vec::new();
+    for name in databases.lines() {
+        let target = format!(
+            "dbname='{}'",
+            name.replace('\\', "\\\\").replace('\'', "\\'")
+        );
+        let mut psql = server.instance.local_psql("hotspare")?;
+        let rows = crate::process::output(psql.args(["-d", &target, "-c", SELECT]))?;
+        tables.extend(rows.lines().map(String::from));
+    }
+    Ok(tables)
 }
 
 /// Lists the login rules as the server parses them, with included files. Only the adapter's own rules may differ.

@@ -9,8 +9,9 @@ use crate::unit::Unit;
 use hotspare_os::prelude::*;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::cell::Cell;
 use std::fs;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -19,7 +20,7 @@ const SESSION_OPTIONS: &str = "-c synchronous_commit=local -c search_path=pg_cat
     -c lock_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off -c client_min_messages=error \
     -c default_transaction_isolation=read\\ committed -c password_encryption=scram-sha-256";
 const SUPERUSER_OPTIONS: &str = "-c log_statement=none -c log_min_duration_statement=-1";
-const DEFAULT_PORT: &str = "5432";
+const DEFAULT_PORT: u16 = 5432;
 pub const AUTO_CONF: &str = "postgresql.auto.conf";
 /// The adapter's directory within the data directory. Backup programs skip everything with this name.
 pub const PRIVATE: &str = "pgsql_tmp";
@@ -31,7 +32,9 @@ pub struct Instance {
     /// The directory that contains postgresql.conf.
     pub config: PathBuf,
     /// The primary's port, while it differs from the one with which this server has started.
-    pub primary_port: Option<String>,
+    pub primary_port: Option<u16>,
+    /// Whether the other servers offer TLS. Until one has answered, they are taken to be configured like this one.
+    peers_have_tls: Cell<Option<bool>>,
     programs: PathBuf,
 }
 
@@ -57,6 +60,7 @@ impl Instance {
             data: config.clone(),
             config,
             primary_port: None,
+            peers_have_tls: Cell::new(None),
             programs,
         };
         if debian.is_some() {
@@ -172,33 +176,65 @@ impl Instance {
         }
     }
 
+    /// Returns the port of the running server, or else the configured one. An empty data directory may have neither.
+    pub fn port(&self) -> Result<u16> {
+        let running = self.lock_file()?.into_iter().nth(3);
+        let port = running.or_else(|| self.setting("port").ok());
+        Ok(port.and_then(|it| it.parse().ok()).unwrap_or(DEFAULT_PORT))
+    }
+
+    fn has_tls(&self) -> bool {
+        let configured = || self.setting("ssl").is_ok_and(|it| it == "on");
+        let has_tls = self.peers_have_tls.get().unwrap_or_else(configured);
+        self.peers_have_tls.set(Some(has_tls));
+        has_tls
+    }
+
+    pub fn routes(&self, peer: &Peer) -> Result<Vec<SocketAddr>> {
+        let port = self.primary_port.map_or_else(|| self.port(), Ok)?;
+        Ok(peer.routes(port, self.has_tls()))
+    }
+
+    /// Passes connection strings for `peer` to `attempt`, until one works. `ssl` can change while the servers run.
+    pub fn reach<T>(
+        &self,
+        cluster: &GroupClient,
+        peer: &Peer,
+        attempt: impl Fn(String) -> Result<T>,
+    ) -> Result<(SocketAddr, T)> {
+        let port = self.primary_port.map_or_else(|| self.port(), Ok)?;
+        let attempt = |route| attempt(self.conninfo(cluster, peer, &[route])?);
+        let has_tls = self.has_tls();
+        peer.reach(port, has_tls, attempt).or_else(|failure| {
+            let answer = peer.reach(port, !has_tls, attempt).map_err(|_| failure)?;
+            self.peers_have_tls.set(Some(!has_tls));
+            Ok(answer)
+        })
+    }
+
     /// Returns a connection string for `primary`, which fails if that server is not writable. It names a file with the
     /// password.
     pub fn conninfo(
         &self,
         cluster: &GroupClient,
         primary: &Peer,
-        links: &[IpAddr],
+        routes: &[SocketAddr],
     ) -> Result<String> {
         let passfile = runtime_file(&cluster.group, "pgpass");
         let line = |peer: &Peer| format!("*:*:*:{}:{}\n", peer.account, peer.password);
         let passwords: String = cluster.peers.iter().map(line).collect();
         self.owner.write_secret(&passfile, &passwords)?;
 
-        let hosts = links
-            .iter()
-            .map(IpAddr::to_string)
-            .collect::<Vec<_>>()
-            .join(",");
-        // An empty data directory may have held the configuration too.
-        let configured = || self.setting("port").unwrap_or_else(|_| DEFAULT_PORT.into());
-        let port = self
-            .primary_port
-            .clone()
-            .or(self.lock_file()?.into_iter().nth(3))
-            .unwrap_or_else(configured);
+        let hosts = Vec::from_iter(routes.iter().map(|it| it.ip().to_string())).join(",");
+        let port = routes.first().map_or(DEFAULT_PORT, SocketAddr::port);
+        // The password binds the TLS session, so the certificate need not be verified.
+        let tls = match routes == [primary.tunnel] {
+            true => "sslmode=disable",
+            false if primary.has_tunnel() => "sslmode=require channel_binding=require",
+            false => "sslmode=prefer",
+        };
         Ok(format!(
-            "host={hosts} port={port} dbname=postgres user={} passfile={} target_session_attrs=primary \
+            "host={hosts} port={port} {tls} dbname=postgres user={} passfile={} target_session_attrs=primary \
              connect_timeout=2 keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000",
             primary.account,
             passfile.display()
@@ -212,16 +248,14 @@ impl Instance {
 
     /// Runs SQL on the primary in a new session.
     pub fn ask(&self, cluster: &GroupClient, primary: &Peer, sql: &str) -> Result<String> {
-        self.run_sql(&self.conninfo(cluster, primary, &primary.links)?, sql)
+        let ask = |target: String| self.run_sql(&target, sql);
+        Ok(self.reach(cluster, primary, ask)?.1)
     }
 
     /// Runs SQL on a standby in a new session.
     pub fn ask_standby(&self, cluster: &GroupClient, standby: &Peer, sql: &str) -> Result<String> {
-        let target = format!(
-            "{} target_session_attrs=standby",
-            self.conninfo(cluster, standby, &standby.links)?
-        );
-        self.run_sql(&target, sql)
+        let ask = |target| self.run_sql(&format!("{target} target_session_attrs=standby"), sql);
+        Ok(self.reach(cluster, standby, ask)?.1)
     }
 
     /// Keeps the adapter's other threads and processes from editing the configuration.
@@ -275,7 +309,9 @@ impl Instance {
         let links = cluster
             .peers
             .iter()
-            .flat_map(|peer| peer.links.iter().copied());
+            .flat_map(|peer| &peer.links)
+            .chain(&cluster.links)
+            .copied();
         match self.edit(path, |text| conf::with_replication_rules(text, links)) {
             Err(_) if self.owner.read(path)?.contains("+hotspare") => Ok(false),
             edited => edited,

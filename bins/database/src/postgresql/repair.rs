@@ -9,7 +9,7 @@ use crate::process::{self, parent};
 use crate::session::text_lines;
 use hotspare_os::prelude::*;
 use hotspare_os::process::one_line;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -19,7 +19,7 @@ pub const DATA: [&str; 3] = ["base", "global", "pg_xact"];
 const WAL_BYTES_MIN: u64 = 32 << 20;
 
 /// Returns the first link on which the primary would accept this node's replication connection.
-pub fn probe(instance: &mut Instance, cluster: &GroupClient, primary: &Peer) -> Result<IpAddr> {
+pub fn probe(instance: &mut Instance, cluster: &GroupClient, primary: &Peer) -> Result<SocketAddr> {
     // No repair helps a server whose configuration is invalid.
     let is_configured = instance.directory().ensure_whole().is_ok()
         && instance.config.join("postgresql.conf").exists();
@@ -27,27 +27,27 @@ pub fn probe(instance: &mut Instance, cluster: &GroupClient, primary: &Peer) -> 
         .then(|| instance.setting("port"))
         .transpose()?;
     instance.primary_port = None;
-    let before = instance.conninfo(cluster, primary, &[])?;
+    let running = instance.port()?;
     probe_links(instance, cluster, primary).or_else(|failure| {
         // The primary restarts first when the port changes.
-        instance.primary_port = configured;
-        if instance.conninfo(cluster, primary, &[])? == before {
+        instance.primary_port = configured.and_then(|it| it.parse().ok());
+        if instance.primary_port.is_none_or(|it| it == running) {
             return Err(failure);
         }
         probe_links(instance, cluster, primary).inspect_err(|_| instance.primary_port = None)
     })
 }
 
-fn probe_links(instance: &Instance, cluster: &GroupClient, primary: &Peer) -> Result<IpAddr> {
+fn probe_links(instance: &Instance, cluster: &GroupClient, primary: &Peer) -> Result<SocketAddr> {
     let is_free = format!(
         "SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'",
         slot(cluster.id)
     );
-    let source = |link| instance.conninfo(cluster, primary, &[link]);
-    let (link, free) = primary.reach(|link| instance.run_sql(&source(link)?, &is_free))?;
+    let (link, free) = instance.reach(cluster, primary, |it| instance.run_sql(&it, &is_free))?;
     ensure!(free == "t", No, "its replication slot is not available yet");
 
-    instance.run_sql(&(source(link)? + " replication=true"), "IDENTIFY_SYSTEM")?;
+    let source = instance.conninfo(cluster, primary, &[link])?;
+    instance.run_sql(&(source + " replication=true"), "IDENTIFY_SYSTEM")?;
     Ok(link)
 }
 
@@ -69,7 +69,7 @@ fn linked_files(instance: &Instance) -> Result<Vec<(String, PathBuf)>> {
 
 pub fn rewind(instance: &Instance, cluster: &GroupClient, primary: &Peer) -> Result {
     instance.directory().ensure_whole()?;
-    let source = instance.conninfo(cluster, primary, &primary.links)?;
+    let source = instance.conninfo(cluster, primary, &instance.routes(primary)?)?;
     // Before version 16, pg_rewind sees the new timeline only after a checkpoint.
     instance.run_sql(&source, "CHECKPOINT")?;
 
@@ -160,7 +160,7 @@ pub fn clone(
     let slot = slot(cluster.id);
     let source = format!(
         "{} application_name={slot}",
-        instance.conninfo(cluster, primary, &primary.links)?
+        instance.conninfo(cluster, primary, &instance.routes(primary)?)?
     );
 
     let mut backup = instance.program("pg_basebackup");

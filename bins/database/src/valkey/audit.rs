@@ -1,7 +1,7 @@
 //! The checks of a managed server that `hotspare setup` does not need.
 
 use super::resp::Fields;
-use super::{MIN_REPLICAS, Valkey, parameters};
+use super::{MIN_REPLICAS, Valkey, parameters, unreplicated};
 use crate::adapter::{Role, finding, last_resort};
 use hotspare_core::eligibility::Reason;
 use hotspare_os::prelude::*;
@@ -73,6 +73,7 @@ pub fn audit(server: &mut Valkey, role: Role) -> Result<Vec<Reason>> {
         ))
     };
     found.extend(server.with(parameters::changed)?.into_iter().map(describe));
+    found.extend(unreplicated::finding(&server.instance)?);
     Ok(found)
 }
 

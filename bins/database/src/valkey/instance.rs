@@ -20,7 +20,7 @@ pub const DEFAULT_USER: &str = "user default";
 
 pub struct Instance {
     pub unit: Unit,
-    owner: Owner,
+    pub owner: Owner,
     pub config: PathBuf,
 }
 
@@ -150,6 +150,10 @@ impl Instance {
             file.write_all(format!("\n{include}\n").as_bytes())
                 .and_then(|()| file.sync_all())
         })
+    }
+
+    pub fn directory(&self) -> Result<PathBuf> {
+        Ok(self.settings()?.get("dir", "/").into())
     }
 
     /// Returns the data files that exist.

@@ -4,6 +4,7 @@ use super::SetupOptions;
 use hotspare_cluster::refuse;
 use hotspare_cluster::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PAIR_ADAPTERS, PATH, quoted};
+use hotspare_daemon::{shell_quote, strip_controls};
 use hotspare_ipc::replica::Inspection;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Node, NodeRequest};
@@ -60,10 +61,11 @@ pub fn plan(
 
     let (source, primary) =
         choose_source(unit, &found).map_err(|problems| preflight_error(&problems))?;
+    ensure_rows_survive(&primary.volatile_tables, &args.exclude)?;
     candidates.sort_by_key(|name| name != source);
     let mut summary = format!("{unit} keeps its data on {source}, where it will restart once.\n");
     for (name, other) in found.iter().filter(|(name, _)| name != source) {
-        summary += &match is_replica_of(other, primary) {
+        summary += &match is_replica_of(other, primary) && !other.needs_clone {
             true => format!("{name} is already a replica and will be adopted.\n"),
             false => format!(
                 "{name} will clone {source}. Its current data directory will be renamed and kept.\n"
@@ -80,6 +82,23 @@ pub fn plan(
         line: format!("    replica {unit} adapter={adapter} first={first}{mode}\n"),
         summary,
     }))
+}
+
+fn ensure_rows_survive(volatile: &[String], excluded: &[String]) -> Result {
+    let lost = Vec::from_iter(volatile.iter().filter(|it| !excluded.contains(it)));
+    let list = |prefix| {
+        let names = lost.iter().map(|it| format!("{prefix}{}", shell_quote(it)));
+        strip_controls(&String::from_iter(names))
+    };
+    ensure!(
+        lost.is_empty(),
+        No,
+        "no changes were made: this and every later restart would empty these unlogged tables:{}",
+        list("\n  "),
+        help = "To replicate a table, run: ALTER TABLE ... SET LOGGED\nIf the rows may be lost, add:{}",
+        list(" --exclude ")
+    );
+    Ok(())
 }
 
 fn is_replica_of(other: &Inspection, primary: &Inspection) -> bool {
