@@ -171,6 +171,7 @@ impl Migration {
 
         let mut problems = self.compare_ids(cluster, &data.accounts, options)?;
         problems.extend(self.check_limits(&facts, options));
+        problems.extend(self.find_other_data(cluster, &facts, options)?);
 
         let dir = options.data.join(" and ");
         let name = &self.volume.volume.name;
@@ -178,7 +179,7 @@ impl Migration {
             "{dir} on {source} ({}) will be copied to volume {name}.\n",
             bytes(data.bytes)
         );
-        summary += &self.check_host_name(data);
+        problems.extend(self.check_host_name(data, options));
         summary += &self.check_new_ids(cluster, &mut problems)?;
         if options.align_ids && hotspare_ui::detail::is_shown() {
             summary += "If the service later uses another account, repeat `volume add \
@@ -190,6 +191,39 @@ impl Migration {
         self.summary = summary
             + "The service stops only for the last pass. Every node keeps its \
                original directory.\n";
+        Ok(problems)
+    }
+
+    /// Reports the nodes that have data which the source lacks. If both have their own, naming the source decides.
+    fn find_other_data(
+        &self,
+        cluster: &dyn Cluster,
+        facts: &BTreeMap<String, DataFacts>,
+        options: &DataOptions,
+    ) -> Result<Vec<String>> {
+        let source = &self.source;
+        let only_on = |node: &String, other: &String| -> Result<Option<String>> {
+            let files = facts[node].newest_files.clone();
+            if files.is_empty() {
+                return Ok(None);
+            }
+            let find = VolumeAction::FindMissing { files };
+            self.volume.query(cluster, other, find)
+        };
+
+        let mut problems = Vec::new();
+        let others = facts.keys().filter(|it| *it != source);
+        for node in others.filter(|it| !options.ignore_data_of.contains(it)) {
+            if let Some(path) = only_on(node, source)?
+                && !(options.is_source_chosen && only_on(source, node)?.is_some())
+            {
+                problems.push(format!(
+                    "{node} has data that {source} lacks, such as {}. To use the data of {source}, add \
+                     --ignore-data-of {node}. To use that of {node}, give `setup` --copy-from {node}, or switch over to it",
+                    hotspare_daemon::strip_controls(&path)
+                ));
+            }
+        }
         Ok(problems)
     }
 
@@ -227,28 +261,21 @@ impl Migration {
         problems
     }
 
-    /// Records a directory that is named after the source, and returns the warning for the plan.
-    fn check_host_name(&mut self, data: &DataFacts) -> String {
+    /// Refuses a directory that is named after the source, or records that the user has accepted it.
+    fn check_host_name(&mut self, data: &DataFacts, options: &DataOptions) -> Option<String> {
         let source = &self.source;
-        let keeps_name = |path: &str| {
-            self.volume
-                .group
-                .hostname
-                .as_ref()
-                .is_some_and(|it| is_named_after(path, it))
-        };
-        if let Some(path) = data
-            .named_after_host
-            .as_ref()
-            .filter(|path| !keeps_name(path))
-        {
+        let hostname = self.volume.group.hostname.as_ref();
+        let path = data.named_after_host.as_ref();
+        let path = path.filter(|path| !hostname.is_some_and(|it| is_named_after(path, it)))?;
+        if options.ignore_name.contains(path) {
             self.named_after_host = Some(path.clone());
-            return format!(
-                "warning: {path} is named after the host, so the service may not find its data under another name. To keep \
-                 the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"
-            );
+            return None;
         }
-        String::new()
+        Some(hotspare_daemon::strip_controls(&format!(
+            "{path} is named after the host, so the service may not find its data under another name. To keep the name, \
+             use `setup --hostname {source}` or the group's `hostname` setting. If it does not matter, add --ignore-name {}",
+            hotspare_daemon::shell_quote(path)
+        )))
     }
 
     /// Checks for links to data outside the volume, and returns the lines for the plan.

@@ -93,6 +93,12 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         };
         // ext4 is the default, so it need not have been asked for.
         let has_format = |kind: &str| kind == options.format || options.format == "ext4";
+        let mut settings = volume.mounts().flat_map(|it| &it.options);
+        ensure!(
+            !options.sync || settings.any(|it| it.split(',').any(|it| it == "sync")),
+            No,
+            "volume {name} already exists without --sync; add options=\"sync\" to its `mount` line"
+        );
         return match volume
             .mount
             .as_ref()
@@ -147,9 +153,14 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         common_mount_point(name)
     };
     lines.push(format!(
-        "mount {} type={}",
+        "mount {} type={}{}",
         quoted(&root),
-        quoted(&options.format)
+        quoted(&options.format),
+        if options.sync {
+            " options=\"sync\""
+        } else {
+            ""
+        }
     ));
     if directories.len() > 1 {
         if let Some(dir) = directories

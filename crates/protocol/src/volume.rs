@@ -30,6 +30,10 @@ pub enum VolumeAction {
     InspectData {
         source: bool,
     },
+    /// Returns one of another node's [`DataFacts::newest_files`] whose data this node lacks. Read-only.
+    FindMissing {
+        files: BTreeMap<String, u64>,
+    },
     /// Returns the [`Account`]s that the running group and its mounted data use. Read-only.
     ListAccounts,
     /// Returns the numeric id of each account. Read-only.
@@ -258,6 +262,9 @@ pub struct DataFacts {
     pub accounts: BTreeSet<Account>,
     /// A digest of each unit file and configuration file, by path.
     pub files: BTreeMap<String, u64>,
+    /// The sizes of the newest files with lasting data, by path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub newest_files: BTreeMap<String, u64>,
     /// Describes the links to data that the volume would not contain.
     #[serde(default)]
     pub outside_links: Vec<String>,

@@ -3,7 +3,7 @@
 use super::context::{DataDirectory, LocalVolume};
 use super::ownership::{IdKind, ids_in_acls};
 use super::rsync::DirectoryCopy;
-use super::{accounts, disk, probe, scope, service, tree, writers};
+use super::{accounts, comparison, disk, probe, scope, service, tree, writers};
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{process, systemctl};
@@ -122,6 +122,7 @@ fn inspect_directory(
             .find(|path| service::is_named_after(path, &host))
             .or(facts.named_after_host.take());
     }
+    facts.newest_files.extend(comparison::newest_files(dir)?);
     survey_files(dir, source, facts)
 }
 

@@ -2,6 +2,7 @@
 
 mod accounts;
 pub mod backup;
+mod comparison;
 mod context;
 pub mod directories;
 mod directory;
@@ -63,6 +64,7 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
         InspectData { source } => {
             return Ok(json!(directory::inspect(local, source)?));
         }
+        FindMissing { files } => return Ok(json!(comparison::find_missing(files))),
         ListAccounts => return Ok(json!(directory::accounts_in_use(local)?)),
         ResolveIds { accounts } => {
             return Ok(accounts.iter().map(service::resolve_id).collect());

@@ -43,7 +43,13 @@ with subtest("--yes does not leave a site behind, and the printed command replic
     t.assertIn("add: --exclude /srv/site", refusal)
     alpha.fail("test -e /etc/hotspare/cluster.kdl")
     run(alpha, f"{SETUP} --exclude /srv/site --dry-run")
-    run(alpha, re.search(r"To replicate it, run: (.*)", refusal)[1] + " --size 40M")
+    complete = re.search(r"To replicate it, run: (.*)", refusal)[1] + " --size 40M"
+
+with subtest("a source that lacks another node's data is refused"):
+    beta.succeed("mkdir /srv/site; head -c 1M /dev/urandom > /srv/site/logo; echo 1 > /srv/site/order")
+    refuse(alpha, complete, "beta has data that alpha lacks, such as /srv/site/order", "--ignore-data-of beta")
+    run(alpha, f"{complete} --ignore-data-of beta --sync")
+    alpha.succeed("findmnt -O sync /srv/site")
 
 with subtest("a distribution's revision costs no protection"):
     install(alpha, "1.0-2")

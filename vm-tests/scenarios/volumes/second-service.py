@@ -54,8 +54,8 @@ with subtest("the checks name different ids, an account in use and data that is 
     refuse(alpha, f"{BROKER} --align-ids", "/srv/other has that id")
     beta.succeed("usermod --home /srv/other other")
     for option in ("", "--hostname mq"):
-        plan = run(alpha, f"{BROKER} --align-ids {option} --dry-run")
-        t.assertIn("/srv/broker/db/node@alpha is named after the host", plan)
+        refuse(alpha, f"{BROKER} --align-ids {option} --dry-run", "/srv/broker/db/node@alpha is named after the host")
+        plan = run(alpha, f"{BROKER} --align-ids {option} --ignore-name /srv/broker/db/node@alpha --dry-run")
         t.assertNotIn("will stay behind", plan)
     refuse(alpha, f"{NODES} --group broker --unit broker.service --dry-run", "--data /srv/broker")
     for node in (alpha, beta):

@@ -445,6 +445,7 @@ impl World {
         );
         match action {
             Drbd { .. } => unreachable!("no plan here adopts"),
+            FindMissing { .. } => unreachable!("the model lists no files"),
             Survey => {
                 let identity = DiskIdentity {
                     device: disk.device,

@@ -35,6 +35,7 @@ pub fn resolve_source(options: &mut SetupOptions) -> Result {
         refuse!("--copy-from names {source}, which is not in the list of nodes");
     };
     source.clone_from(name);
+    args.data.is_source_chosen = true;
     Ok(())
 }
 

@@ -139,9 +139,21 @@ pub struct DataOptions {
     /// File system of the volume.
     #[arg(long, value_name = "TYPE", default_value = "ext4", value_parser = ["ext4", "xfs", "btrfs"])]
     pub format: String,
+    /// Replicate every write before it returns, even if the service does not flush it. This is much slower.
+    #[arg(long, requires = "data")]
+    pub sync: bool,
     /// Erase disks that are not empty.
     #[arg(long, requires = "data")]
     pub overwrite: bool,
+    /// Continue even if this node has data in the directory that the source lacks. That data is no longer used.
+    #[arg(long, value_name = "NODE", requires = "data")]
+    pub ignore_data_of: Vec<String>,
+    /// Continue even though this directory in the data has the host name in its name.
+    #[arg(long, value_name = "DIR", requires = "data")]
+    pub ignore_name: Vec<String>,
+    /// The user has named the source.
+    #[arg(skip)]
+    pub is_source_chosen: bool,
     /// Continue even if the service's configuration files differ between the nodes.
     #[arg(long, requires = "data")]
     pub ignore_differences: bool,
