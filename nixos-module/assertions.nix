@@ -123,6 +123,13 @@ let
         "${option}.addresses has an entry without an interface."
         "Set its interface, for example to \"enp1s0\"."
       )
+      (require
+        (lib.all (
+          check: check.http == null || builtins.match "[a-z]+://[^/?]*:[^/?]+@.*" check.http == null
+        ) (group.probes ++ group.uplinks ++ group.checks))
+        "${option} has a URL with a password, which every user could read in the Nix store."
+        "Use exec with a script that reads the password from a file."
+      )
       (exactlyOne "groups.${name}.probes" [ "http" "tcp" "exec" ] group.probes)
       (exactlyOne "groups.${name}.uplinks" [ "ping" "http" "tcp" "exec" ] group.uplinks)
       (exactlyOne "groups.${name}.checks" [ "ping" "http" "tcp" "exec" ] group.checks)

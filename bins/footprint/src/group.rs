@@ -3,6 +3,7 @@
 use super::manifest::{Assembler, Manifest};
 use super::repairs::RepairWatch;
 use super::sync::{FileSync, channel::MARK, copy_command};
+use hotspare_checks::containers::find_escape;
 use hotspare_config::Group;
 use hotspare_daemon::say_error;
 use hotspare_daemon::strip_controls;
@@ -14,7 +15,7 @@ use hotspare_footprint::{
     START_CHECK, UNIT, can_rehearse_on, is_replicated, load, places, save, state_file, versions,
 };
 use hotspare_ipc::health::runs_here;
-use hotspare_ipc::{ControlReply, ControlRequest, moves};
+use hotspare_ipc::{ControlReply, ControlRequest, gate_files, moves};
 use hotspare_node::control;
 use hotspare_os::{paths, systemctl};
 use hotspare_protocol::footprint::{Entries, Footprint};
@@ -67,6 +68,8 @@ pub struct GroupMonitor {
     known_databases: BTreeMap<String, String>,
     /// It degrades the group even without `footprint "enforce"`.
     database_fault: Option<String>,
+    /// The workload that the last round has found outside the gate.
+    escape: Option<String>,
     /// The service is faulty on the primary.
     awaits_repair: bool,
     /// The next round is due early, because it may confirm or clear a finding.
@@ -78,6 +81,7 @@ struct Findings {
     /// These degrade a group with `footprint "enforce"`.
     faults: Vec<String>,
     notices: Vec<String>,
+    escape: Option<String>,
 }
 
 /// Returns whether only a NixOS deployment can create `path`. The nodes may be deployed a day apart.
@@ -119,6 +123,7 @@ impl GroupMonitor {
         let mut findings = result.unwrap_or_else(|error| Findings {
             faults: self.findings.faults.clone(),
             notices: vec![format!("files are not compared: {error}")],
+            escape: None,
         });
         if !group.enforces_footprint {
             findings.notices.splice(
@@ -133,6 +138,19 @@ impl GroupMonitor {
         findings
             .faults
             .extend(database.filter(|it| !findings.faults.contains(it)));
+        let escape = self.is_primary.then(|| find_escape(group)).flatten();
+        // A short-lived container or session is harmless.
+        let earlier = std::mem::replace(&mut self.escape, escape.clone());
+        self.is_unsettled |= escape.is_some();
+        findings.escape = escape.filter(|_| earlier == self.escape);
+        let kept = gate_files::unreplicated_directory(&group.name);
+        if hotspare_os::files::list(&kept).next().is_some() {
+            let kept = kept.display();
+            let text = format!(
+                "files that a failover may have lost are kept in {kept} (copy them back, and delete it)"
+            );
+            findings.notices.insert(0, text);
+        }
         self.is_unsettled |= !findings.faults.is_empty() || std::mem::take(&mut self.awaits_repair);
 
         for text in findings.faults.iter_mut().chain(&mut findings.notices) {
@@ -306,7 +324,11 @@ impl GroupMonitor {
                 );
             }
         }
-        Ok(Findings { faults, notices })
+        Ok(Findings {
+            faults,
+            notices,
+            escape: None,
+        })
     }
 
     /// Passes findings and pages to the lease client, and takes the peers' pages from it.
@@ -360,6 +382,7 @@ impl GroupMonitor {
             group: group.into(),
             notices,
             faults,
+            escape: self.findings.escape.as_deref().map(strip_controls),
             send,
         };
 

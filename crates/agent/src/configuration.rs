@@ -1,7 +1,7 @@
 //! Checks and installs a configuration on this node.
 
 use crate::firewall::Firewall;
-use hotspare_checks::{components, programs::broken_checks};
+use hotspare_checks::{components, programs::broken_checks, secrets};
 use hotspare_cluster::{apply, impact};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
@@ -29,11 +29,13 @@ pub fn check(text: &str) -> Result<Vec<String>> {
     }
 
     // Those that the cluster already has do not block an unrelated change.
-    let known = active::last_applied()
-        .as_ref()
-        .map(broken_checks)
-        .unwrap_or_default();
-    let mut checks = broken_checks(&config);
+    let find = |config: &Config| {
+        let secrets = config.groups.iter().flat_map(secrets::problems);
+        Vec::from_iter(secrets.chain(broken_checks(config)))
+    };
+    let known = active::last_applied().as_ref().map(find);
+    let known = known.unwrap_or_default();
+    let mut checks = find(&config);
     checks.retain(|it| !known.contains(it));
 
     let lines = [

@@ -6,7 +6,9 @@ mod keywords;
 use hotspare_checks::programs::{has_command, script_text};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, process, systemctl, wait};
-use hotspare_protocol::adoption::{Keepalived, KeepalivedUnit, SCRIPT_UNITS, adoption_mark};
+use hotspare_protocol::adoption::{
+    Keepalived, KeepalivedUnit, SCRIPT_UNITS, adoption_mark, private_script,
+};
 use hotspare_units::text::word;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -78,6 +80,9 @@ pub fn inspect() -> Result<Option<Keepalived>> {
     let mut found = dump::parse(&request_dump(&process)?);
     keywords::review(&text, &mut found);
     found.unit.name = name.into();
+    let search = "! -perm -o=r -print -quit".split(' ');
+    let hidden = cmd!("find", "-L", "/etc/keepalived").args(search).read();
+    found.is_private = !hidden.is_ok_and(|it| it.is_empty());
     if found.has_virtual_servers {
         found.unit.balancer = arguments(&process);
         found.unit.balancer.push(WITHOUT_VRRP[0].into());
@@ -191,14 +196,22 @@ pub fn install_scripts(units: &BTreeMap<String, String>, held: &[String]) -> Res
             Usage,
             "invalid unit name {name:?}"
         );
-        files::write(Path::new(UNITS).join(name), text, 0o644)?;
+        match name.ends_with(".service") {
+            true => files::write(Path::new(UNITS).join(name), text, 0o644)?,
+            false => files::write(private_script(name), text, 0o700)?,
+        }
     }
     systemctl::daemon_reload()
 }
 
 /// Removes the units of the notify scripts with their drop-ins and marks.
 pub fn remove_scripts() {
-    for directory in [UNITS, hotspare_os::unit_block::DIRECTORY, "/run"] {
+    for directory in [
+        UNITS,
+        hotspare_os::unit_block::DIRECTORY,
+        "/run",
+        hotspare_os::paths::CONFIG_DIR,
+    ] {
         for name in files::names(directory).filter(|it| it.starts_with(SCRIPT_UNITS)) {
             let path = Path::new(directory).join(name);
             let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));

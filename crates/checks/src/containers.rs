@@ -1,5 +1,9 @@
 //! Detects containers and virtual machines that would run outside the group's slice, where the gate cannot stop them.
 
+mod running;
+
+pub use running::find_escape;
+
 use super::Report;
 use crate::properties::start_commands;
 use crate::start::read_head;
@@ -91,7 +95,7 @@ pub fn runs_containers(unit: &Unit) -> bool {
     lines.any(|it| CommandLine::parse(&it).has(&engines))
 }
 
-/// Reports a workload that escapes the slice as bad, and one whose placement cannot be determined as a warning.
+/// Reports a workload that will certainly escape the slice. [`find_escape`] judges the others while they run.
 pub fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Report) {
     let slice = format!("cluster-{}.slice", group.name);
     let commands: Vec<String> = start_commands(properties)
@@ -117,24 +121,14 @@ pub fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Rep
             && line.has(&["up", "run", "start"])
         {
             let fix = format!("`cgroup_parent: {slice}` in the Compose file");
-            match compose_config(command, properties)
-                .and_then(|config| services_outside(&config, &slice))
-            {
-                Some(services) if services.is_empty() => {}
-                Some(services) => report.bad(
+            let config = compose_config(command, properties);
+            let services = config.and_then(|config| services_outside(&config, &slice));
+            if let Some(services) = services.filter(|it| !it.is_empty()) {
+                let services = services.join(", ");
+                report.bad(
                     "unit",
-                    format!(
-                        "{unit} starts containers outside the gate: give {} {fix}",
-                        services.join(", ")
-                    ),
-                ),
-                None => report.warn(
-                    "unit",
-                    format!(
-                        "{unit} starts containers; they stop with the group only if each has \
-                         {fix}"
-                    ),
-                ),
+                    format!("{unit} starts containers outside the gate: give {services} {fix}"),
+                );
             }
         } else if line.has(&["virsh"]) && line.has(&["start", "create"]) {
             let partition = format!("/cluster/{}", group.name);
@@ -143,20 +137,13 @@ pub fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Rep
                 .iter()
                 .any(|line| line.has(&["virsh"]) && line.has(&["define"]));
             let file = domain_file(command, properties).filter(|_| !redefined);
-            match file.and_then(|file| read_text(&file).map(|xml| (file, xml))) {
-                Some((_, xml)) if domain_partition(&xml).as_deref() == Some(partition.as_str()) => {
-                }
-                Some((file, _)) => report.bad(
+            if let Some((file, xml)) = file.and_then(|file| read_text(&file).map(|xml| (file, xml)))
+                && domain_partition(&xml) != Some(partition)
+            {
+                report.bad(
                     "unit",
                     format!("{unit} starts a virtual machine outside the gate: {file} lacks {fix}"),
-                ),
-                None => report.warn(
-                    "unit",
-                    format!(
-                        "{unit} starts a virtual machine; it stops with the group only if its \
-                         XML has {fix}"
-                    ),
-                ),
+                );
             }
         } else if let Some((program, option)) =
             LAUNCHERS.iter().find(|(program, _)| launches(program))
@@ -167,15 +154,7 @@ pub fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Rep
             let mut definitions = commands.iter().chain([&environment]);
             let in_variable = command.contains('$')
                 && definitions.any(|text| text != command && text.contains(&option));
-            if in_variable || line.parent().is_some_and(|parent| parent.starts_with('$')) {
-                report.warn(
-                    "unit",
-                    format!(
-                        "{unit} runs {program}; the workload stops with the group only if the \
-                         variables expand to {option}"
-                    ),
-                );
-            } else {
+            if !in_variable && !line.parent().is_some_and(|parent| parent.starts_with('$')) {
                 report.bad(
                     "unit",
                     format!(
@@ -352,10 +331,7 @@ mod tests {
                 "docker run '--cgroup-parent=cluster-default.slice' web",
                 None,
             ),
-            (
-                "OPTIONS=--cgroups=split\npodman run $OPTIONS web",
-                Some(Grade::Warn),
-            ),
+            ("OPTIONS=--cgroups=split\npodman run $OPTIONS web", None),
             (
                 "# docker run web\necho 'try docker run web'\ndocker pull web && app start",
                 None,
@@ -405,7 +381,7 @@ mod tests {
                 Some(Grade::Bad),
             ),
             ("", commented.as_str(), Some(Grade::Bad)),
-            ("-c qemu:///session", inside, Some(Grade::Warn)),
+            ("-c qemu:///session", "", None),
         ] {
             std::fs::write(
                 domain.path(),

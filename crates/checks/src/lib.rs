@@ -13,6 +13,7 @@ mod mtu;
 pub mod programs;
 pub mod properties;
 mod registers;
+pub mod secrets;
 pub mod start;
 mod strays;
 mod suspension;
@@ -128,6 +129,11 @@ pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result {
         .find_map(|unit| dummy_unit(unit))
     {
         report.bad("unit", text);
+    }
+    let known = before.iter().flat_map(|it| &it.groups);
+    let known = Vec::from_iter(known.flat_map(secrets::problems));
+    for text in config.groups.iter().flat_map(secrets::problems) {
+        ensure!(known.contains(&text), Config, "{text}");
     }
 
     if let Some(me) = me {

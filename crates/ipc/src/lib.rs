@@ -181,6 +181,9 @@ pub enum ControlRequest {
         /// The findings that degrade the group.
         #[serde(default)]
         faults: Vec<String>,
+        /// Describes work that the group runs outside its gate.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        escape: Option<String>,
         send: Vec<Vec<u8>>,
     },
     /// Replaces the reasons of hotspare-converge.service, and sends its report to the other candidates. The reply is

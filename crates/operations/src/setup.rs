@@ -78,7 +78,8 @@ pub fn run(args: Setup) -> Result<Exit> {
         pair::choose(options, &mut all, yes)?;
     }
     let pair = &mut options.args.pair;
-    pair.allow_split |= pair.address_failover && !options.preparation.scripts.is_empty();
+    let mut scripts = options.preparation.scripts.iter();
+    pair.allow_split |= pair.address_failover && scripts.any(|it| it.ends_with(".service"));
     cluster_name::choose(options, &mut all)?;
 
     options

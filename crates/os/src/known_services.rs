@@ -10,6 +10,49 @@ pub const LAUNCHERS: [(&str, &str); 4] = [
     ("systemd-run", "--slice-inherit"),
 ];
 
+/// The programs that start a workload, the words with which they do, how its cgroup's name begins, and the fix.
+pub const WORKLOADS: [(&str, &str, &str, &str); 8] = [
+    (
+        "docker docker-compose",
+        "up run start",
+        "docker",
+        COMPOSE_FIX,
+    ),
+    (
+        "podman podman-compose",
+        "up run start",
+        "libpod-",
+        COMPOSE_FIX,
+    ),
+    ("nerdctl", "up run start", "nerdctl-", COMPOSE_FIX),
+    (
+        "virsh",
+        "start create",
+        "machine-qemu",
+        "set its <partition> to /cluster/GROUP",
+    ),
+    (
+        "lxc-start",
+        "lxc-start",
+        "lxc.payload",
+        "set lxc.cgroup.relative = 1",
+    ),
+    (
+        "lxc incus",
+        "start launch",
+        "lxc.payload",
+        "use lxc-start with lxc.cgroup.relative = 1",
+    ),
+    ("systemd-run", "systemd-run", "run-", "add --slice-inherit"),
+    (
+        "su runuser",
+        "su runuser",
+        "session-c",
+        "use User= or setpriv",
+    ),
+];
+const COMPOSE_FIX: &str = "set its cgroup parent to SLICE";
+
 /// Programs that run other programs, and whose names therefore do not identify a service.
 pub const INTERPRETERS: [&str; 7] = [
     "bash", "docker", "java", "perl", "php", "python3", "systemd",

@@ -6,6 +6,12 @@ use std::net::IpAddr;
 /// How the names of the units begin that run keepalived's notify scripts.
 pub const SCRIPT_UNITS: &str = "notify-script-";
 
+/// Returns the path of a script that hides the arguments of an adopted command from other users.
+#[must_use]
+pub fn private_script(name: &str) -> String {
+    format!("{}/{name}", hotspare_os::paths::CONFIG_DIR)
+}
+
 /// Returns the file that exists while a node is still primary of `group` since the adoption. keepalived has already
 /// run its scripts for that role, so they are skipped.
 #[must_use]
@@ -30,6 +36,9 @@ pub struct Keepalived {
     pub unit: KeepalivedUnit,
     pub instances: Vec<Instance>,
     pub has_virtual_servers: bool,
+    /// Other users cannot read a part of its configuration.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
     /// The settings that are not carried over.
     pub notes: Vec<String>,
     /// Why it cannot be adopted.

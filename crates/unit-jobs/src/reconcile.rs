@@ -214,6 +214,7 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
             members,
         ));
         found.extend(retire::blocked_dependencies(config, me, &units));
+        found.extend(hotspare_checks::secrets::problems(group));
         publish(group, &found)?;
     }
     result.map(|()| loaded)

@@ -9,6 +9,7 @@ keepalived_pair.start(alpha, beta)
 
 with subtest("a connection survives the adoption"):
     connection = Connection(client)
+    beta.succeed(f"chmod 600 {keepalived_pair.FILE}")
     for step in procedure("guides/from-keepalived.md", "Adopt the address", (alpha, beta)):
         step()
     beta.wait_until_succeeds("hotspare status")
@@ -16,6 +17,11 @@ with subtest("a connection survives the adoption"):
     await_holder(client, alpha, beta)
     for node in (alpha, beta):
         node.fail("pgrep keepalived", "systemctl is-enabled keepalived")
+
+with subtest("the arguments of a script from a private file stay private"):
+    for node in (alpha, beta):
+        node.succeed("grep 'pidof haproxy' /etc/hotspare/*.sh")
+        node.fail("runuser -u nobody -- grep -rqs pidof /etc/hotspare /run/systemd/generator")
 
 with subtest("a power cut fails over"):
     alpha.crash()

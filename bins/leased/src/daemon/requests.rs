@@ -84,12 +84,13 @@ impl Daemon {
                 group,
                 notices,
                 faults,
+                escape,
                 send,
             } => client.send(match self.groups.get_mut(&GroupId::from_name(&group)) {
                 Some(run) => {
                     out.candidates
                         .extend(footprint::frames(run.config.id, send));
-                    run.footprint.exchange(notices, faults)
+                    run.footprint.exchange(notices, faults, escape)
                 }
                 None => invalid(format!("this node is not a candidate of group {group}")),
             }),

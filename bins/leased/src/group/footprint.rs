@@ -31,12 +31,19 @@ impl FootprintRelay {
     }
 
     /// Records the monitor's findings, and returns the messages that have arrived for it.
-    pub fn exchange(&mut self, notices: Vec<String>, faults: Vec<String>) -> ControlReply {
+    pub fn exchange(
+        &mut self,
+        notices: Vec<String>,
+        faults: Vec<String>,
+        escape: Option<String>,
+    ) -> ControlReply {
         let faults = faults
             .iter()
             .map(|text| Reason::new(Cause::Footprint, text));
         let notices = notices.iter().map(|text| Reason::new(Cause::Notice, text));
-        self.findings = Some((Instant::now(), faults.chain(notices).collect()));
+        let escape = escape.map(|text| Reason::new(Cause::Ungated, text));
+        let all = escape.into_iter().chain(faults).chain(notices);
+        self.findings = Some((Instant::now(), all.collect()));
         ControlReply::Footprint {
             received: self.received.drain(..).collect(),
         }

@@ -38,9 +38,11 @@ pub struct Adoption {
     /// What the first group has beyond the options, and the blocks of the other groups.
     pub lines: String,
     pub other_groups: String,
-    /// The unit files for keepalived's notify scripts, by name.
+    /// The unit files for keepalived's notify scripts, and the scripts that hide arguments, by name.
     pub scripts: BTreeMap<String, String>,
-    /// The node that has the addresses of each group with such scripts.
+    /// Other users cannot read the configuration of some keepalived.
+    is_private: bool,
+    /// The node that has the addresses of each group with notify scripts.
     script_holders: BTreeMap<String, String>,
     /// The source's adopted addresses, each after its interface.
     addresses: Vec<(String, String)>,
@@ -160,6 +162,7 @@ impl Adoption {
             adoption
                 .keepalived
                 .insert(name.to_string(), old.unit.clone());
+            adoption.is_private |= old.is_private;
             problems.extend(old.obstacles.iter().map(|it| format!("{name}: {it}")));
         }
         let known = Vec::from_iter(
@@ -266,6 +269,7 @@ impl Adoption {
             order.sort_by_key(|it| (*it != holder, -set.priority(it)));
             let mut given = Given {
                 attach: args.attach.as_ref(),
+                is_private: self.is_private,
                 ..Given::default()
             };
             let mut lines = Vec::new();
@@ -302,6 +306,7 @@ impl Adoption {
                 self.script_holders.insert(name.clone(), holder);
             }
             self.scripts.extend(translation.units);
+            self.scripts.extend(translation.private_scripts);
             self.patience = self
                 .patience
                 .max(Duration::from_secs_f64(4.0 * set.interval()));

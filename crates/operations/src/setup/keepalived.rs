@@ -4,7 +4,9 @@ use hotspare_checks::programs::script_problem;
 use hotspare_cluster::lines::quoted_list;
 use hotspare_config::quoted;
 use hotspare_daemon::shell_quote;
-use hotspare_protocol::adoption::{Instance, Keepalived, SCRIPT_UNITS, Tracker, adoption_mark};
+use hotspare_protocol::adoption::{
+    Instance, Keepalived, SCRIPT_UNITS, Tracker, adoption_mark, private_script,
+};
 use hotspare_units::text::word;
 use ipnetwork::IpNetwork;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +24,8 @@ pub struct Given<'a> {
     pub has_budget: bool,
     pub has_address_order: bool,
     pub attach: Option<&'a String>,
+    /// Other users cannot read keepalived's configuration, so the arguments of its scripts may be secret.
+    pub is_private: bool,
 }
 
 /// The settings of a group, and what the plan says about them.
@@ -30,8 +34,27 @@ pub struct Translation {
     pub lines: Vec<String>,
     /// The unit files for the notify scripts, by name.
     pub units: BTreeMap<String, String>,
+    /// The scripts that hide arguments, by name.
+    pub private_scripts: BTreeMap<String, String>,
     pub notes: Vec<String>,
     pub problems: Vec<String>,
+}
+
+impl Translation {
+    /// Returns a command that runs `command`, and that every user may read.
+    fn publish(&mut self, group: &str, given: &Given, command: Vec<String>) -> Vec<String> {
+        if !given.is_private || command.len() < 2 {
+            return command;
+        }
+        let name = format!(
+            "{SCRIPT_UNITS}{group}-{}.sh",
+            self.private_scripts.len() + 1
+        );
+        let words = Vec::from_iter(command.iter().map(|it| shell_quote(it).to_string()));
+        let text = format!("#!/bin/sh\nexec {}\n", words.join(" "));
+        self.private_scripts.insert(name.clone(), text);
+        vec![private_script(&name)]
+    }
 }
 
 fn networks(instance: &Instance) -> impl Iterator<Item = (&String, IpNetwork)> {
@@ -164,8 +187,8 @@ impl<'a> Set<'a> {
             false => Some(0),
         };
         self.note_differences(candidates, &mut result);
-        self.add_checks(lead, given, &mut result);
-        self.add_scripts(name, &mut result);
+        self.add_checks(name, lead, given, &mut result);
+        self.add_scripts(name, given, &mut result);
         if !result.units.is_empty() && !given.has_address_order {
             result.lines.push("address-order \"first\"".into());
         }
@@ -207,7 +230,7 @@ impl<'a> Set<'a> {
     }
 
     /// Adds the tracked scripts and interfaces. A weight moves the address only if it exceeds the holder's `lead`.
-    fn add_checks(&self, lead: Option<i32>, given: &Given, result: &mut Translation) {
+    fn add_checks(&self, group: &str, lead: Option<i32>, given: &Given, result: &mut Translation) {
         let mut seen = BTreeSet::new();
         let trackers = |node: &str| self.0[node].iter().flat_map(|it| &it.trackers);
         for tracker in self
@@ -254,7 +277,8 @@ impl<'a> Set<'a> {
                     " effect=\"warning\""
                 }
             };
-            let command = quoted_list(per_node(&self.0.keys().copied().map(own).collect()));
+            let command = per_node(&self.0.keys().copied().map(own).collect());
+            let command = quoted_list(result.publish(group, given, command));
             result.lines.push(format!(
                 "check \"exec\" {command} interval=\"{interval}s\" timeout=\"{timeout}s\" rise={rise} fall={fall}{effect}"
             ));
@@ -262,7 +286,7 @@ impl<'a> Set<'a> {
     }
 
     /// Adds a unit for each notify script. Like keepalived, the role neither waits for it nor fails with it.
-    fn add_scripts(&self, group: &str, result: &mut Translation) {
+    fn add_scripts(&self, group: &str, given: &Given, result: &mut Translation) {
         let mark = adoption_mark(group);
         let has_scripts = self.instances().any(|it| !it.on_backup.is_empty());
         for (keyword, state) in [("unit", "master"), ("standby-unit", "backup")] {
@@ -289,8 +313,8 @@ impl<'a> Set<'a> {
                     .0
                     .keys()
                     .map(|node| (*node, scripts(node).get(index).copied()));
-                let command =
-                    Vec::from_iter(per_node(&commands.collect()).iter().map(|it| word(it)));
+                let command = result.publish(group, given, per_node(&commands.collect()));
+                let command = Vec::from_iter(command.iter().map(|it| word(it)));
                 let name = format!("{SCRIPT_UNITS}{group}-{state}-{}.service", index + 1);
                 let mut text = format!(
                     "[Unit]\nDescription=Former {state} script of keepalived\n\n[Service]\nRemainAfterExit=yes\n\
