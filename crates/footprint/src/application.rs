@@ -59,6 +59,8 @@ struct Machine<'a> {
     scope: &'a LocalScope,
     loaded: LoadedUnits,
     services: Vec<Service>,
+    /// The services that belong to the machine, unless they use the application's data.
+    host_services: Vec<Service>,
     servers: Vec<Server>,
 }
 
@@ -98,7 +100,10 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
             .iter()
             .filter(|it| known.contains(&it.name)),
     );
-    while let Some((service, part)) = machine.next_part(&parts) {
+    while let Some((service, part)) = machine
+        .next_part(&parts)
+        .or_else(|| machine.next_sharer(&parts))
+    {
         parts.push(service);
         units.push(part);
     }
@@ -147,6 +152,11 @@ fn working_units(loaded: &LoadedUnits, unit: &str) -> Vec<Part> {
     Vec::from_iter(members.iter().map(|it| Part::new(it, Some(reason.clone()))))
 }
 
+/// A mail server reads its tables only when a message arrives, so its configuration shows what it uses.
+fn is_mail_server(unit: &str) -> bool {
+    unit.starts_with("postfix") || unit.starts_with("exim")
+}
+
 /// Recognises an SQLite database, which a service may not have opened since it started.
 fn is_sqlite(path: &Path) -> bool {
     let mut header = [0; 16];
@@ -175,13 +185,16 @@ impl<'a> Machine<'a> {
         let mut names = BTreeSet::from_iter(own.iter().cloned());
         let running = running_services()?;
         let running = running.iter().map(|it| it.get("Id").to_owned());
-        names.extend(running.filter(|it| !is_own_unit(it) && !is_host_service(it)));
+        names.extend(
+            running.filter(|it| !is_own_unit(it) && (!is_host_service(it) || is_mail_server(it))),
+        );
         names.retain(|it| it.ends_with(".service") && !it.contains("@.") && !taken.contains(it));
 
         let mut machine = Machine {
             scope,
             loaded: LoadedUnits::query(&Vec::from_iter(names.clone())),
             services: Vec::new(),
+            host_services: Vec::new(),
             servers: servers::list()?,
         };
         let survey = Survey::take(scope);
@@ -195,8 +208,11 @@ impl<'a> Machine<'a> {
                 name,
                 unit,
             };
-            if own.contains(&service.name) || !machine.listens_on(&service, &HOST_PORTS) {
-                machine.services.push(service);
+            let is_host =
+                is_host_service(&service.name) || machine.listens_on(&service, &HOST_PORTS);
+            match own.contains(&service.name) || !is_host {
+                true => machine.services.push(service),
+                false => machine.host_services.push(service),
             }
         }
         Ok(machine)
@@ -278,6 +294,24 @@ impl<'a> Machine<'a> {
             let mut part = Part::new(&database.name, Some(reason.into()));
             part.is_guess = true;
             Some((database, part))
+        })
+    }
+
+    /// Returns another service that uses the data of the `parts`, which only the primary will have.
+    fn next_sharer(&self, parts: &[&Service]) -> Option<(&Service, Part)> {
+        let data = self.state_directories(parts);
+        let all = self.services.iter().chain(&self.host_services);
+        let mut others = all.filter(|other| parts.iter().all(|it| it.name != other.name));
+        others.find_map(|other| {
+            let mut paths = preview::used_paths(&other.unit);
+            if is_mail_server(&other.name) {
+                paths.extend(other.hints.references.iter().cloned());
+            }
+            let shared = data
+                .keys()
+                .find(|directory| paths.iter().any(|it| it.starts_with(directory)))?;
+            let reason = format!("it also uses {}", shared.display());
+            Some((other, Part::new(&other.name, Some(reason))))
         })
     }
 

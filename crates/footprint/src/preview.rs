@@ -117,6 +117,17 @@ fn wildcard_warning(unit: &str) -> io::Result<Option<String>> {
     }))
 }
 
+/// Lists the paths that a service names in its unit, or has open.
+pub fn used_paths(service: &hotspare_bus::Unit) -> Vec<PathBuf> {
+    let mut paths = hints::writable(service);
+    paths.extend(hints::arguments(service));
+    if service.state() == "active" {
+        let open = slice::unit_descriptors(service.get("Id"));
+        paths.extend(open.into_iter().map(|it| it.target));
+    }
+    paths
+}
+
 /// Describes the units, cron jobs and local clients outside the group that use the directories `mounts`.
 fn other_users(group: &Group, mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<String>> {
     let mut services =
@@ -135,19 +146,9 @@ fn other_users(group: &Group, mounts: &[&str], members: &[String]) -> io::Result
         }
     };
     for unit in services {
-        let properties = loaded.get(&unit);
-        let mut paths = hints::writable(&properties);
-        paths.extend(hints::arguments(&properties));
-        if properties.state() == "active" {
-            paths.extend(
-                slice::unit_descriptors(&unit)
-                    .into_iter()
-                    .map(|it| it.target),
-            );
-        }
         warn(
             &unit,
-            paths,
+            used_paths(&loaded.get(&unit)),
             "Add it, or the unit that triggers it, with --unit",
         );
     }
