@@ -68,6 +68,7 @@ impl CandidateReports {
             state: report.state.clone(),
             reasons: eligibility.map(|(_, report)| report.reasons.clone()),
             evidence: eligibility.map(|(_, report)| report.evidence.map_nodes(name)),
+            lacks_notifier: eligibility.is_some_and(|(_, report)| report.lacks_notifier),
             failed: report.failed.as_ref().map(|failed| UnitFailure {
                 what: failed.what.clone(),
                 ms: ms(failed.ago + age),

@@ -115,6 +115,7 @@ pub struct NodeHealth {
     pub is_unchecked: bool,
     /// What the start check has found, in either role. This never moves a group.
     pub start_problem: Option<String>,
+    pub lacks_notifier: bool,
 }
 
 /// The user accounts of this node.

@@ -40,6 +40,7 @@ pub struct CandidateState {
     pub absence: Option<Absence>,
     /// Its condition has arrived, but not its reasons.
     pub lacks_report: bool,
+    pub lacks_notifier: bool,
 }
 
 /// The state of a group with services, as seen from this node.
@@ -400,6 +401,7 @@ fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) 
         state: report.state,
         reasons: report.reasons.or_else(|| line?.reasons.clone()),
         paused: report.paused,
+        lacks_notifier: report.lacks_notifier,
         failed: report.failed,
         moved: report.moved,
         catching_up: report.catching_up,
@@ -423,6 +425,7 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
         reasons: line.and_then(|line| line.reasons.clone()),
         evidence: line.and_then(|line| line.evidence.clone()),
         voters: Some(voters_of(here)),
+        lacks_notifier: line.is_some_and(|line| line.lacks_notifier),
         paused: here.paused,
         ..CandidateState::default()
     }

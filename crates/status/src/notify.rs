@@ -1,7 +1,7 @@
 //! `hotspare notify`: run the user's hook when a group changes primary, goes down, degrades or recovers.
 //!
-//! It runs on every node. For each group, the first reachable node in the configuration sends the notification, except
-//! that a node reports its local faults itself. A recovery is sent by the node that sent the alert, because a node that
+//! For each group, the first reachable candidate that runs it sends the notification, or else every witness that does.
+//! A node reports its local faults itself. A recovery is sent by the node that sent the alert, because a node that
 //! was down has not seen the problem.
 
 mod queue;
@@ -171,6 +171,8 @@ pub struct Subject {
     text: String,
     /// Whether this node sends the alerts.
     pub is_sender: bool,
+    /// The new primary reports a takeover if it can, because other nodes may not have noticed the failure yet.
+    sends_takeovers: bool,
 }
 
 /// Returns the groups, or this node if no group has a service.
@@ -193,16 +195,20 @@ pub fn subjects(snapshot: &Snapshot) -> Vec<Subject> {
             primary: None,
             text,
             is_sender: true,
+            sends_takeovers: false,
         }];
     }
 
-    let subject = |group: &Assessment| Subject {
-        group: group.name().into(),
-        grade: group.grade(),
-        primary: group.state.primary().map(|primary| primary.name.clone()),
-        text: group.text(),
-        is_sender: group.has_only_local_faults()
-            || elected_sender(config, me, &group.state) == Some(me.as_str()),
+    let subject = |group: &Assessment| {
+        let primary = group.state.primary().map(|primary| primary.name.clone());
+        Subject {
+            group: group.name().into(),
+            grade: group.grade(),
+            text: group.text(),
+            is_sender: group.has_only_local_faults() || is_elected(config, me, &group.state, None),
+            sends_takeovers: is_elected(config, me, &group.state, primary.as_deref()),
+            primary,
+        }
     };
     verdict.groups.iter().map(subject).collect()
 }
@@ -221,6 +227,7 @@ fn poll(
         primary,
         text,
         is_sender,
+        sends_takeovers,
     } in subjects(snapshot)
     {
         let path = hook
@@ -232,9 +239,8 @@ fn poll(
         let before = watched.serialize();
 
         for Transition { event, from } in watched.poll(clock::now(), grade, primary) {
-            // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
             let sends = if event == "moved" {
-                primary == Some(snapshot.me.as_str())
+                sends_takeovers
             } else {
                 is_sender
             };
@@ -261,20 +267,16 @@ fn poll(
     }
 }
 
-/// Returns the group's first reachable candidate, or else the first reachable voter. Other nodes do not know the group.
-fn elected_sender<'a>(config: &'a Config, me: &str, group: &GroupState) -> Option<&'a str> {
-    let votes = |name: &str| {
-        group
-            .candidates
-            .iter()
-            .flat_map(|it| &it.voters)
-            .flatten()
-            .any(|voter| voter == name)
+/// Returns whether `me` sends for `group`. The `preferred` candidate goes before the others, which follow the order of the
+/// nodes. Any node sends if no reachable candidate does.
+fn is_elected(config: &Config, me: &str, group: &GroupState, preferred: Option<&str>) -> bool {
+    let can_send = |name: &&str| {
+        let mut reporting = group.reporting();
+        reporting.any(|it| it.name == *name && !it.lacks_notifier)
     };
-    let names = || config.nodes.iter().map(|node| node.name.as_str());
-    names()
-        .find(|name| group.reporting().any(|it| it.name == *name))
-        .or_else(|| names().find(|name| *name == me || votes(name)))
+    let names = config.nodes.iter().map(|node| node.name.as_str());
+    let sender = preferred.into_iter().chain(names).find(can_send);
+    sender.is_none_or(|it| it == me)
 }
 
 #[cfg(test)]
@@ -346,45 +348,40 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_elect_the_same_sender() {
+    fn one_of_the_nodes_with_a_hook_sends() {
         let config = Config::parse(
             "three-node.kdl",
             include_str!("../../../kdl-examples/three-node.kdl"),
         )
         .unwrap();
-        let sends = |me: &str, alpha, beta| {
-            let candidate = |name: &str, condition| CandidateState {
+        // A candidate is unreachable, or has a notifier or not.
+        let senders = |alpha: Option<bool>, beta: Option<bool>, preferred| {
+            let candidate = |name: &str, notifies: Option<bool>| CandidateState {
                 name: name.into(),
-                condition,
+                condition: notifies.map(|_| CandidateCondition::Ready),
+                lacks_notifier: notifies == Some(false),
                 ..CandidateState::default()
             };
-            let candidate = vec![candidate("alpha", alpha), candidate("beta", beta)];
             let facts = GroupState {
                 absent_voters: Default::default(),
                 group: &config.groups[0],
-                candidates: candidate,
+                candidates: vec![candidate("alpha", alpha), candidate("beta", beta)],
                 served_ms: None,
                 copies: Vec::new(),
                 cut_off: None,
                 reachability: None,
             };
-            elected_sender(&config, me, &facts).map(str::to_owned)
+            let running = [("alpha", alpha), ("beta", beta), ("witness", Some(true))];
+            let running = running.into_iter().filter(|it| it.1 == Some(true));
+            let names = running.map(|it| it.0);
+            Vec::from_iter(names.filter(|me| is_elected(&config, me, &facts, preferred)))
         };
-        for me in ["alpha", "beta", "witness"] {
-            assert_eq!(
-                sends(
-                    me,
-                    Some(CandidateCondition::Primary),
-                    Some(CandidateCondition::Ready)
-                )
-                .as_deref(),
-                Some("alpha")
-            );
-        }
-        assert_eq!(
-            sends("witness", None, Some(CandidateCondition::Primary)).as_deref(),
-            Some("beta")
-        );
-        assert_eq!(sends("witness", None, None).as_deref(), Some("witness"));
+        assert_eq!(senders(Some(true), Some(true), None), ["alpha"]);
+        assert_eq!(senders(Some(true), Some(true), Some("beta")), ["beta"]);
+        assert_eq!(senders(Some(true), Some(false), Some("beta")), ["alpha"]);
+        assert_eq!(senders(Some(false), Some(true), None), ["beta"]);
+        assert_eq!(senders(None, Some(true), None), ["beta"]);
+        assert_eq!(senders(None, Some(false), Some("beta")), ["witness"]);
+        assert_eq!(senders(None, None, None), ["witness"]);
     }
 }

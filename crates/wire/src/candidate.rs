@@ -43,6 +43,8 @@ pub struct CandidateReport {
     /// The hashed names of the primary's services that listen on a port.
     pub server_units: Vec<u32>,
     pub recovery: RecoveryReport,
+    /// The sender runs no `hotspare notify`, so another node must send the notifications.
+    pub lacks_notifier: bool,
 }
 
 /// What the candidates need to know to take turns at a failing service.
@@ -105,7 +107,7 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     let hashes: usize = lists.map(|it| it.len().min(HASHES_MAX)).iter().sum();
     let recovery = encode_recovery(&report.recovery);
     let details = reason_details::SIZE_MIN * (reasons.len() + trailing.len());
-    let reserved = 3 + size_of::<u64>() + hashes * size_of::<u32>() + recovery.len() + details;
+    let reserved = 4 + size_of::<u64>() + hashes * size_of::<u32>() + recovery.len() + details;
     write_reasons(body, &reasons, tail.0.len() + 1 + reserved);
     body.0.extend(tail.0);
     write_reasons(body, &trailing, reserved);
@@ -115,9 +117,10 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     for list in lists {
         write_hashes(body, list);
     }
-    let room = BODY_MAX.saturating_sub(body.0.len() + recovery.len());
+    let room = BODY_MAX.saturating_sub(body.0.len() + recovery.len() + 1);
     let details = reason_details::encode(&[reasons, trailing].concat(), room);
-    for section in [recovery, details] {
+    let notifier = Vec::from_iter(report.lacks_notifier.then_some(1));
+    for section in [recovery, details, notifier] {
         if body.0.len() + section.len() > BODY_MAX {
             break;
         }
@@ -196,6 +199,7 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
     if !r.0.is_empty() {
         reason_details::read(r, &mut report.reasons)?;
     }
+    report.lacks_notifier = !r.0.is_empty() && r.bool()?;
     Ok(report)
 }
 
@@ -232,6 +236,7 @@ mod tests {
             config: 7,
             settings: 8,
             has_managed_data: count > 0,
+            lacks_notifier: count != 1,
             faulty_units: (0..count.into()).collect(),
             server_units: (1..count.into()).collect(),
             recovery: RecoveryReport {

@@ -1,4 +1,4 @@
-//! The last section of a candidate's report: the details of each of its reasons, in their order.
+//! A section of a candidate's report: the details of each of its reasons, in their order.
 
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::{Reason, ReasonDetails, Subcause};

@@ -48,3 +48,10 @@ with subtest("they are back, and one of them says so"):
 with subtest("the unit was started for the events that were chosen for it"):
     t.assertEqual(beta.succeed("grep ^told: /var/log/paged"), "told: moved default alpha beta\n")
     t.assertEqual(witness.succeed("grep ^told: /var/log/paged").split(), ["told:", "down", "default"])
+
+with subtest("another node reports a takeover by one that has no hook"):
+    old, new = (alpha, beta) if alpha.execute("hotspare-lease show default")[0] == 0 else (beta, alpha)
+    new.succeed("systemctl stop hotspare-notify hotspare-notify@page")
+    witness.wait_until_succeeds("hotspare status --json | grep lacks_notifier")
+    old.crash()
+    witness.wait_until_succeeds(f"{SAID} | grep -x 'told: moved default {old.name} {new.name}'")

@@ -572,6 +572,7 @@ impl GroupDriver {
             has_managed_data: self.replica_unit.has_managed_data()
                 || !self.config.volumes.is_empty(),
             uids: self.eligibility.accounts.in_use.clone(),
+            lacks_notifier: self.fitness.health().lacks_notifier,
             faulty_units,
             recovery,
             server_units: self.supervisor.server_units(),

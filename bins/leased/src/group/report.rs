@@ -165,6 +165,7 @@ impl GroupDriver {
 
     fn condition(&self, status: &Status, me: &Node) -> CandidateCondition {
         match status.phase {
+            PhaseName::Held if self.continues_start() => CandidateCondition::Starting,
             PhaseName::Held if status.role_up && !self.stopped().is_empty() => {
                 CandidateCondition::Incomplete
             }

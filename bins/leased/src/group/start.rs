@@ -150,6 +150,11 @@ impl GroupDriver {
         has_no_address || Path::new(SERVED).join(name).exists()
     }
 
+    /// Returns whether this daemon has restarted during a start that is still in progress.
+    pub(super) fn continues_start(&self) -> bool {
+        self.starts.up.is_none() && !self.strays.starting().is_empty() && !self.has_served()
+    }
+
     /// Returns whether the role has been up for `span`, or since before this daemon started.
     pub(super) fn is_up_for(&self, span: Duration) -> bool {
         self.lease.status().role_up

@@ -202,6 +202,10 @@ impl GroupDriver {
             },
             holder: self.holder(status, me) == Some(id),
             serving: self.peers.get(id).map(|report| report.serving),
+            lacks_notifier: match id == me.id {
+                true => self.fitness.health().lacks_notifier,
+                false => self.peers.get(id).is_some_and(|it| it.lacks_notifier),
+            },
             reasons: self.reasons_of(id, status, me),
             silent_ms: peer
                 .and_then(|peer| peer.silent_for)

@@ -5,10 +5,11 @@ use crate::directory_watch::DirectoryWatch;
 use crate::events::{GroupEvent, NodeHealth};
 use hotspare_config::Group;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::cgroup;
 use hotspare_ipc::health::{
     Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
 };
-use hotspare_os::paths;
+use hotspare_os::{files, paths};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
@@ -121,6 +122,8 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
         let now = Instant::now();
         file.poll(now);
         let has_changed = results.has_changed(&[paths::GATES, paths::GATE_STATE]);
+        let mut units = files::names(cgroup::slice_directory("hotspare.slice"));
+        let lacks_notifier = !units.any(|it| it.starts_with("hotspare-notify"));
         for (group, last) in groups.iter().zip(&mut reported) {
             let name = &group.config.name;
             let mut health = if has_changed || last.is_unchecked || last.start_problem.is_some() {
@@ -134,6 +137,7 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
                 file.health(name, now, |_| Vec::new())
             };
 
+            health.lacks_notifier = lacks_notifier;
             health.is_shared = file.is_shared(&group.config);
             if *last != health {
                 last.clone_from(&health);

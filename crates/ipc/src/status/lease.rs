@@ -134,6 +134,9 @@ pub struct CandidateSummary {
     pub evidence: Option<Evidence<String>>,
     /// Whether the primary role is up on another node; `None` without its report.
     pub serving: Option<bool>,
+    /// The node runs no `hotspare notify`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_notifier: bool,
 }
 
 /// This node's role in a group.

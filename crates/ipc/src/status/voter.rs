@@ -183,6 +183,9 @@ pub struct ReportedCandidate {
     pub failed: Option<UnitFailure>,
     pub moved: Option<Takeover>,
     pub catching_up: Option<ResyncSummary>,
+    /// The node runs no `hotspare notify`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_notifier: bool,
 }
 
 /// A service failure `ms` milliseconds ago, after which the node backs off for another `retry_ms`.

@@ -222,6 +222,7 @@ mod tests {
             reasons: None,
             evidence: None,
             serving: None,
+            lacks_notifier: false,
         };
         let group = GroupStatus {
             summary: "stands by for beta".into(),
