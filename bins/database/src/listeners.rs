@@ -2,10 +2,10 @@
 
 use crate::adapter::Adapter;
 use hotspare_ipc::replica::Inspection;
-use hotspare_os::files;
 use hotspare_os::prelude::*;
+use hotspare_os::{files, procfs::Socket};
 use std::io::{BufRead, BufReader};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 /// Runs the adapter's inspection, and checks that the configuration admits a floating address.
 pub fn inspect(adapter: &mut dyn Adapter) -> Result<Inspection> {
@@ -58,7 +58,8 @@ pub fn unserved(addresses: &[IpAddr], port: u16, dual_stack: bool) -> Result<Vec
             BufReader::new(file)
                 .lines()
                 .skip(1)
-                .map_while(|line| listener(&line.ok()?)),
+                .map_while(|line| Socket::parse(&line.ok()?).filter(|it| !it.has_peer))
+                .map(|it| it.local),
         );
     }
     bound.retain(|socket| socket.port() == port);
@@ -73,33 +74,6 @@ fn covers(bound: IpAddr, address: IpAddr, dual_stack: bool) -> bool {
     bound == address
         || (bound.is_unspecified()
             && (bound.is_ipv6() == address.is_ipv6() || (bound.is_ipv6() && dual_stack)))
-}
-
-fn listener(line: &str) -> Option<SocketAddr> {
-    let [_, local, _, "0A", ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    let (address, port) = local.split_once(':')?;
-    let word = |at| {
-        Some(
-            u32::from_str_radix(address.get(at..at + 8)?, 16)
-                .ok()?
-                .to_ne_bytes(),
-        )
-    };
-    let bytes = (0..address.len())
-        .step_by(8)
-        .map(word)
-        .collect::<Option<Vec<_>>>()?
-        .concat();
-    let address = match <[u8; 4]>::try_from(bytes) {
-        Ok(bytes) => IpAddr::from(bytes),
-        Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
-    };
-    Some(SocketAddr::new(
-        address,
-        u16::from_str_radix(port, 16).ok()?,
-    ))
 }
 
 #[cfg(test)]

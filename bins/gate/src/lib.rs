@@ -89,6 +89,7 @@ pub fn main() -> ExitCode {
 }
 
 fn report_up(group: &str) -> Result<Exit> {
+    let _ = fs::remove_file(gate_files::file(group, "starting"));
     let reported = call_lease_client(&ControlRequest::Up {
         group: group.into(),
     });
@@ -239,6 +240,8 @@ fn guard(args: &Args) -> Result<Exit> {
         Priority::Info,
         &format!("open, epoch {epoch}"),
     );
+    // A lease client that restarts before the group is up learns that from this file.
+    let _ = fs::write(gate_files::file(group, "starting"), "");
     let gate_file = GateFile::open(&gate_files::open_file(group), &args.address)
         .context(Exit::CantCreate, "cannot open the gate")?;
     if std::env::var_os("HOTSPARE_CLAIM").is_some() {

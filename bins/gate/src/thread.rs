@@ -1,6 +1,7 @@
 //! Reads the state of a thread, and the files that it uses, from /proc.
 
 use hotspare_os::files;
+use hotspare_os::procfs::field;
 use nix::fcntl::OFlag;
 use std::io;
 use std::path::PathBuf;
@@ -73,13 +74,6 @@ impl Thread {
         });
         Ok(open_files.collect())
     }
-}
-
-fn field<'a>(text: &'a str, name: &str) -> &'a str {
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    value.unwrap_or_default().trim()
 }
 
 #[cfg(test)]

@@ -172,16 +172,8 @@ fn isolate() -> nix::Result<()> {
 
 /// Overwrites the command line, which `pkill -f` would match by the name of this program or of the job.
 fn replace_command_line() -> Option<()> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The fields after the name begin with the third. 48 and 49 are `arg_start` and `arg_end` (proc_pid_stat(5)).
-    let field = |number: usize| {
-        stat.rsplit_once(") ")?
-            .1
-            .split(' ')
-            .nth(number - 3)?
-            .parse::<u64>()
-            .ok()
-    };
+    // These fields are `arg_start` and `arg_end`.
+    let field = |number| hotspare_os::procfs::stat("self", number);
     let start = field(48)?;
     let mut title = SUPERVISOR_NAME.to_bytes().to_vec();
     title.resize(usize::try_from(field(49)?.checked_sub(start + 1)?).ok()?, 0);

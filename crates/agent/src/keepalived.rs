@@ -30,9 +30,9 @@ fn processes() -> Vec<(PathBuf, String)> {
         |process: &Path| files::read_or_empty(process.join("comm")) == "keepalived\n";
     let is_main = |process: &PathBuf| {
         let status = files::read_or_empty(process.join("status"));
-        let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"));
+        let parent = Path::new("/proc").join(hotspare_os::procfs::field(&status, "PPid"));
         is_keepalived(process)
-            && parent.is_some_and(|pid| !is_keepalived(&Path::new("/proc").join(pid.trim())))
+            && !is_keepalived(&parent)
             && !arguments(process)
                 .iter()
                 .any(|it| WITHOUT_VRRP.contains(&it.as_str()))

@@ -102,11 +102,7 @@ pub fn update_suspension(group: &Group) -> bool {
     let pid: u32 = hotspare_bus::Unit::read(&names.gate())
         .unwrap_or_default()
         .value("MainPID");
-    let status = files::read_or_empty(format!("/proc/{pid}/status"));
-    let bounds = status
-        .lines()
-        .find_map(|line| line.strip_prefix("CapBnd:\t"));
-    let bounds = bounds.and_then(|hex| u64::from_str_radix(hex, 16).ok());
+    let bounds = u64::from_str_radix(&hotspare_os::procfs::status(pid, "CapBnd"), 16).ok();
     let is_able = bounds.is_some_and(|bits| bits & 1 << CAP_SYS_ADMIN != 0);
     if is_able && hotspare_bus::unit::is_active(&names.up()) {
         let _ = std::fs::create_dir(marker);

@@ -49,8 +49,6 @@ pub mod startup;
 pub mod takeover;
 pub mod time;
 pub mod timetable;
-#[cfg(test)]
-mod virtual_cluster;
 pub mod voter;
 pub mod voter_change;
 pub mod voters;

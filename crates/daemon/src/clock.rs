@@ -86,10 +86,7 @@ pub fn boot_digest() -> std::io::Result<u64> {
 /// time of PID 1 is correct in both cases.
 #[must_use]
 pub fn started() -> Option<Duration> {
-    let stat = std::fs::read_to_string("/proc/1/stat").ok()?;
-    let ticks: u64 = stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
-    // USER_HZ is 100 on every architecture Linux runs systemd on.
-    Some(Duration::from_millis(ticks.checked_mul(10)?))
+    hotspare_os::procfs::start_time(1)
 }
 
 /// Returns a cryptographically random number.

@@ -39,18 +39,8 @@ pub fn unit_uids(unit: &str) -> Vec<u32> {
         .and_then(|it| fs::read_to_string(it.join("cgroup.procs")).ok())
         .unwrap_or_default();
     pids.lines()
-        .filter_map(|pid| parse_uid(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?))
+        .filter_map(hotspare_os::procfs::real_uid)
         .collect()
-}
-
-fn parse_uid(status: &str) -> Option<u32> {
-    status
-        .lines()
-        .find_map(|line| line.strip_prefix("Uid:"))?
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()
 }
 
 /// Processes and cgroups can disappear at any time, so errors are skipped.
@@ -119,14 +109,5 @@ mod tests {
             parse_group("0::/user.slice/cluster.slice/cluster-web.slice/a.service\n"),
             None
         );
-    }
-
-    #[test]
-    fn a_process_counts_with_its_real_uid() {
-        assert_eq!(
-            parse_uid("Name:\trpc.statd\nUid:\t103\t0\t0\t0\nGid:\t65534\t0\t0\t0\n"),
-            Some(103)
-        );
-        assert_eq!(parse_uid(""), None);
     }
 }

@@ -14,6 +14,7 @@ pub mod known_services;
 pub mod mounts;
 pub mod paths;
 pub mod process;
+pub mod procfs;
 pub mod systemctl;
 pub mod unit_block;
 pub mod wait;

@@ -26,7 +26,7 @@ with subtest("a container outside the slice degrades the group on every node"):
     t.assertEqual(witness.execute("hotspare status --check")[0], 1)
 
 with subtest("in the slice, it raises no alarm, and neither does an unrelated container"):
-    alpha.succeed("systemd-run -q --scope --unit=docker-other setsid -f sleep infinity; sleep 0.1")
+    alpha.succeed("systemd-run -q --scope --unit=docker-other setsid -f sleep infinity >/dev/null 2>&1; sleep 0.1")
     for node in (alpha, beta):
         node.succeed("echo cluster-default.slice > /etc/stack.parent")
     alpha.succeed("systemctl restart stack", ROUND, ROUND)

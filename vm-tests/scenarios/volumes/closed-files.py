@@ -27,7 +27,7 @@ for node in (alpha, beta):
     node.copy_text("/etc/systemd/system/app.service", UPLOADS)
     node.succeed("systemctl daemon-reload")
 alpha.succeed("systemctl stop app; : > /root/acknowledged; systemctl start app")
-run(alpha, f"{SETUP} --data {DATA} --size 64M --yes")
+run(alpha, f"{SETUP} --data {DATA} --size 64M --exclude /root --yes")
 alpha.wait_until_succeeds("hotspare status", timeout=60)
 alpha.succeed("systemctl is-active hotspare-writeback@srv-data.service")
 t.assertNotIn("cannot watch", alpha.succeed("journalctl -u 'hotspare-writeback@*'"))

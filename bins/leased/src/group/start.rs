@@ -152,7 +152,8 @@ impl GroupDriver {
 
     /// Returns whether this daemon has restarted during a start that is still in progress.
     pub(super) fn continues_start(&self) -> bool {
-        self.starts.up.is_none() && !self.strays.starting().is_empty() && !self.has_served()
+        self.starts.up.is_none()
+            && hotspare_ipc::gate_files::file(&self.config.name, "starting").exists()
     }
 
     /// Returns whether the role has been up for `span`, or since before this daemon started.

@@ -87,20 +87,14 @@ fn service_uids(slice: &Path) -> BTreeSet<u32> {
     for unit in files::list(slice) {
         if unit.extension().is_some_and(|kind| kind == "service") {
             let pids = files::read_or_empty(unit.join("cgroup.procs"));
-            uids.extend(pids.lines().take(PROCESSES_MAX).filter_map(process_uid));
+            uids.extend(
+                pids.lines()
+                    .take(PROCESSES_MAX)
+                    .filter_map(hotspare_os::procfs::real_uid),
+            );
         }
     }
     uids
-}
-
-fn process_uid(pid: &str) -> Option<u32> {
-    files::read_or_empty(format!("/proc/{pid}/status"))
-        .lines()
-        .find_map(|line| line.strip_prefix("Uid:"))?
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()
 }
 
 #[cfg(test)]

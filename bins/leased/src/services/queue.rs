@@ -16,19 +16,14 @@ pub struct Queue {
 impl Queue {
     /// Adds the clients of all listeners in a /proc/PID/net/tcp, which has no byte counts.
     pub fn add_table(&mut self, table: &str) {
-        const ESTABLISHED: &str = "01";
-        const LISTEN: &str = "0A";
-        let sockets = Vec::from_iter(table.lines().filter_map(|line| {
-            let fields = Vec::from_iter(line.split_whitespace());
-            let inode: u64 = fields.get(9)?.parse().ok()?;
-            Some((fields[3], fields[1].split_once(':')?.1, inode))
-        }));
-        let ports = BTreeSet::from_iter(sockets.iter().filter(|it| it.0 == LISTEN).map(|it| it.1));
-        for (state, port, inode) in sockets {
-            match inode {
-                _ if state != ESTABLISHED || !ports.contains(port) => {}
+        let sockets = Vec::from_iter(table.lines().filter_map(hotspare_os::procfs::Socket::parse));
+        let listeners = sockets.iter().filter(|it| !it.has_peer);
+        let ports = BTreeSet::from_iter(listeners.map(|it| it.local.port()));
+        for socket in sockets {
+            match socket.inode {
+                _ if !socket.is_established || !ports.contains(&socket.local.port()) => {}
                 0 => self.length += 1,
-                _ => _ = self.accepted.insert(inode, Connection::default()),
+                inode => _ = self.accepted.insert(inode, Connection::default()),
             }
         }
     }

@@ -5,8 +5,8 @@ use crate::properties::{LoadedUnits, start_commands};
 use hotspare_bus::Unit;
 use hotspare_config::Group;
 use hotspare_daemon::cgroup;
-use hotspare_os::files;
 use hotspare_os::known_services::WORKLOADS;
+use hotspare_os::{files, procfs};
 use hotspare_units::membership;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -77,15 +77,9 @@ fn collect(directory: &Path, prefix: &str, found: &mut Vec<PathBuf>) {
 
 /// Returns when the oldest process of a cgroup has started.
 fn start_time(directory: &Path) -> Option<u64> {
-    let of = |pid| {
-        let status = files::read_or_empty(format!("/proc/{pid}/stat"));
-        let ticks = status.rsplit_once(')')?.1.split_whitespace().nth(19)?;
-        Some((ticks.parse::<u64>().ok()? + 1) * MICROSECONDS_PER_TICK)
-    };
-    cgroup::processes(directory)
-        .into_iter()
-        .filter_map(of)
-        .min()
+    let processes = cgroup::processes(directory).into_iter();
+    let oldest = processes.filter_map(procfs::start_time).min()?;
+    Some(u64::try_from(oldest.as_micros()).ok()? + MICROSECONDS_PER_TICK)
 }
 
 /// Returns one of `all` workloads that is in no group's slice, and that has started with the unit. A container can be

@@ -18,3 +18,4 @@ mod starting;
 mod succession;
 mod suspension;
 mod uplink;
+mod virtual_cluster;

@@ -1,6 +1,6 @@
 //! Test fixtures: a virtual cluster with a few candidates and three voters.
 
-pub use crate::virtual_cluster::{START, VirtualCluster, at};
+pub use super::virtual_cluster::{START, VirtualCluster, at};
 
 use crate::lease::{Command, Event, Input, LeaseConfig, LeaseTerm, Request, RequestOutcome};
 use crate::message::ToVoter;

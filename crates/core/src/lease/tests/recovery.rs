@@ -1,9 +1,9 @@
 //! Voters that die with an unchosen value, return from a snapshot, refuse a handover, or only seem to be missing.
 
 use super::fixture::{A, B, LEASE, VOTERS};
+use super::virtual_cluster::VirtualCluster;
 use crate::lease::{Command, FenceConfig, GateOutcome, Input, Lease, PhaseName, ReplicaState};
 use crate::message::{Pause, ToVoter};
-use crate::virtual_cluster::VirtualCluster;
 use crate::voter::{Register, VolatileState, Voter};
 use crate::{Ballot, Epoch, NodeSet, Timetable};
 
