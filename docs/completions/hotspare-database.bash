@@ -37,6 +37,9 @@ _hotspare__database() {
             hotspare__database,release)
                 cmd="hotspare__database__subcmd__release"
                 ;;
+            hotspare__database,tunnel)
+                cmd="hotspare__database__subcmd__tunnel"
+                ;;
             hotspare__database__subcmd__help,follow)
                 cmd="hotspare__database__subcmd__help__subcmd__follow"
                 ;;
@@ -58,6 +61,9 @@ _hotspare__database() {
             hotspare__database__subcmd__help,release)
                 cmd="hotspare__database__subcmd__help__subcmd__release"
                 ;;
+            hotspare__database__subcmd__help,tunnel)
+                cmd="hotspare__database__subcmd__help__subcmd__tunnel"
+                ;;
             *)
                 ;;
         esac
@@ -65,7 +71,7 @@ _hotspare__database() {
 
     case "${cmd}" in
         hotspare__database)
-            opts="-h --help prepare quiesce promote follow inspect release help"
+            opts="-h --help prepare quiesce promote follow tunnel inspect release help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -93,7 +99,7 @@ _hotspare__database() {
             return 0
             ;;
         hotspare__subcmd__database__subcmd__help)
-            opts="prepare quiesce promote follow inspect release help"
+            opts="prepare quiesce promote follow tunnel inspect release help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -204,6 +210,20 @@ _hotspare__database() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__database__subcmd__help__subcmd__tunnel)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__database__subcmd__inspect)
             opts="-h --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -261,6 +281,20 @@ _hotspare__database() {
             return 0
             ;;
         hotspare__subcmd__database__subcmd__release)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__database__subcmd__tunnel)
             opts="-h --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )

@@ -23,7 +23,7 @@ _hotspare__gate() {
 
     case "${cmd}" in
         hotspare__gate)
-            opts="-h --slice --address --replica --config --protect --source --device --fs-type --mount --timer --act --help"
+            opts="-h --slice --address --replica --config --protect --source --device --fs-type --mount --watch --encrypted --timer --act --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -65,12 +65,16 @@ _hotspare__gate() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                --watch)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --timer)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 --act)
-                    COMPREPLY=($(compgen -W "guard backstop prove refresh reset strays up give-up seal premount mounts unprotect protect timers await-proof demote enter leave" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "guard backstop prove refresh reset strays up give-up seal premount mounts writeback unprotect protect timers await-proof demote enter leave" -- "${cur}"))
                     return 0
                     ;;
                 *)

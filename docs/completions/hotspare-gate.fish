@@ -7,6 +7,7 @@ complete -c hotspare-gate -l source -d 'For `premount`: the directory on the vol
 complete -c hotspare-gate -l device -d 'For `premount`: the device to check' -r -F
 complete -c hotspare-gate -l fs-type -d 'For `premount`: the type of its file system' -r
 complete -c hotspare-gate -l mount -d 'For `mounts`: a mount point and the device that it must show; may be repeated' -r
+complete -c hotspare-gate -l watch -d 'For `writeback`: the mount point' -r -F
 complete -c hotspare-gate -l timer -d 'For `timers`: a timer unit of the group; may be repeated' -r
 complete -c hotspare-gate -l act -d 'The action to perform' -r -f -a "guard\t'Open the gate and enforce the lease (ExecStart=)'
 backstop\t'Kill the groups whose gates have missed their deadline (hotspare-backstop.service)'
@@ -19,6 +20,7 @@ give-up\t'Report that a unit of the group has failed permanently'
 seal\t'Prevent new cgroups in the slice while the gate is closed (hotspare-seal@.service)'
 premount\t'Write-protect a mount point and check its file system (hotspare-fsck@.service)'
 mounts\t'Fail if a mount point shows another file system (hotspare-mounts@.service)'
+writeback\t'Write closed files to the storage at once (hotspare-writeback@.service)'
 unprotect\t'Make the unmounted mount points writable for a package operation'
 protect\t'Write-protect them again'
 timers\t'Tell systemd when the group\'s timers last ran on another node (hotspare-timers@.service)'
@@ -26,4 +28,5 @@ await-proof\t'Wait until the stop proof after a lost lease is complete (ExecStop
 demote\t'Stop the replica unit cleanly before a switchover (ExecStop= of cluster-demote.service)'
 enter\t'Start the standby role until one of the roles is active (hotspare-enter.service)'
 leave\t'Release the groups that need a daemon which is being stopped (its ExecStop=)'"
+complete -c hotspare-gate -l encrypted -d 'For `writeback`: the file system is encrypted, so its files must not be copied to the local disk'
 complete -c hotspare-gate -s h -l help -d 'Print help (see more with \'--help\')'

@@ -2289,7 +2289,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --all-candidates --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
+            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --all-candidates --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --sync --overwrite --ignore-data-of --ignore-name --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2373,6 +2373,14 @@ _hotspare() {
                     ;;
                 --format)
                     COMPREPLY=($(compgen -W "ext4 xfs btrfs" -- "${cur}"))
+                    return 0
+                    ;;
+                --ignore-data-of)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --ignore-name)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 *)
@@ -2465,7 +2473,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__add)
-            opts="-h --group --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --yes --data --help"
+            opts="-h --group --disk --size --format --sync --overwrite --ignore-data-of --ignore-name --ignore-differences --ignore-links --align-ids --dry-run --yes --data --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2485,6 +2493,14 @@ _hotspare() {
                     ;;
                 --format)
                     COMPREPLY=($(compgen -W "ext4 xfs btrfs" -- "${cur}"))
+                    return 0
+                    ;;
+                --ignore-data-of)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --ignore-name)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 --data)

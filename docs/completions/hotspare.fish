@@ -75,7 +75,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address -d '
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l interface -d 'Interface for addresses outside the nodes\' subnets [default for a /32 or /128: that of the default route]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l attach -d 'Program that makes the provider deliver the addresses to the node that runs it. Without an address, it can update a DNS record' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order. Given the main unit of an application, the command proposes the other units and the directories' -r
-complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l exclude -d 'Directory or unit that each node keeps for itself, although the application seems to need it. The command refuses to leave other data behind' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l exclude -d 'Directory, unit or unlogged table that is not replicated, although the application seems to need it. The command refuses to leave other data behind' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 'Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the one that has data, unless they already are its replicas' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l copy-from -d 'Copy the service\'s files from this node to the other candidates, now and after each change, and align the ids' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r
@@ -93,6 +93,8 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l size -d 'Siz
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l format -d 'File system of the volume' -r -f -a "ext4\t''
 xfs\t''
 btrfs\t''"
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-data-of -d 'Continue even if this node has data in the directory that the source lacks. That data is no longer used' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-name -d 'Continue even though this directory in the data has the host name in its name' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l strict -d 'Make writes to the database wait rather than complete on one node alone'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l adopt -d 'Take over from keepalived with its addresses, checks and scripts, and convert the DRBD resource below --data'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l all-candidates -d 'Let --copy-from replace the service\'s files on every other node, so that none of them only votes'
@@ -101,6 +103,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l failback -d 
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l manual-failover -d 'With two nodes: use no third voter, and take over from a failed primary only by a command'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address-failover -d 'With two nodes and only addresses: fail over without a third voter. If the network splits, each half can have the addresses'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l allow-split -d 'Let such a pair have units too. If the network splits, they can run on both nodes'
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l sync -d 'Replicate every write before it returns, even if the service does not flush it. This is much slower'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l overwrite -d 'Erase disks that are not empty'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-differences -d 'Continue even if the service\'s configuration files differ between the nodes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-links -d 'Continue even if the directory has links to data outside it, which is not replicated'
@@ -211,7 +214,10 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_see
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l format -d 'File system of the volume' -r -f -a "ext4\t''
 xfs\t''
 btrfs\t''"
+complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l ignore-data-of -d 'Continue even if this node has data in the directory that the source lacks. That data is no longer used' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l ignore-name -d 'Continue even though this directory in the data has the host name in its name' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l data -d 'Data directory to replicate, for example /var/lib/postgresql. Repeat it to put several on one volume' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l sync -d 'Replicate every write before it returns, even if the service does not flush it. This is much slower'
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l overwrite -d 'Erase disks that are not empty'
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l ignore-differences -d 'Continue even if the service\'s configuration files differ between the nodes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_seen_subcommand_from add" -l ignore-links -d 'Continue even if the directory has links to data outside it, which is not replicated'

@@ -1,5 +1,6 @@
 # pgbench under hotspare is within 10 % of plain synchronous replication between two identical servers. The two pairs take turns
 # in short runs, because the speed of a shared host drifts by more than that. SAMPLES (40) and TIME (2 s) set the runs.
+# With SSL=off, hotspare replicates through its tunnel, and the plain pair does so in clear.
 # lab-packages: postgresql-17 openssh-server
 # lab-spares: gamma delta
 import os
@@ -27,6 +28,8 @@ def settle(db):
 
 
 for db in (managed, plain):
+    for node in db.candidates:
+        node.succeed(f"pg_conftool 17 main set ssl {os.environ.get('SSL', 'on')}; systemctl reload {db.UNIT}")
     db.create(db.nodes[0])
     db.make_replica(db.nodes[1], db.nodes[0])
     sql(db.nodes[0], "ALTER SYSTEM SET synchronous_standby_names = '*'")

@@ -325,8 +325,8 @@ mod tests {
             ),
             (
                 &[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")],
-                Grade::Warn,
-                "if the variables expand",
+                Grade::Good,
+                "is suitable",
             ),
             (
                 &[("ExecStartPost", route)],
@@ -369,8 +369,8 @@ mod tests {
             ),
             (
                 &[("ExecStart", "argv[]=virsh start x")],
-                Grade::Warn,
-                "<partition>/cluster/default",
+                Grade::Good,
+                "is suitable",
             ),
             (&[("ExecStart", run)], Grade::Bad, "--slice-inherit"),
             (

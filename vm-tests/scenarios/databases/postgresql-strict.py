@@ -30,11 +30,11 @@ with subtest("release does not promote a replica that hotspare has never managed
 
 with subtest("setup refuses to empty an unlogged table, unless it is named"):
     sql(beta, "CREATE UNLOGGED TABLE sessions AS SELECT 1 AS id; CREATE UNLOGGED TABLE empty (id int)")
-    t.assertRegex(alpha.fail(db.setup), r"add: --exclude shop.sessions\s*$")
+    t.assertRegex(alpha.fail(db.setup), r"add: --exclude shop.public.sessions\s*$")
     t.assertEqual(sql(beta, "SELECT id FROM sessions").strip(), "1")
 
 with subtest("setup adopts an existing replica without cloning it"):
-    output = db.set_up("--strict --exclude shop.sessions")
+    output = db.set_up("--strict --exclude shop.public.sessions")
     t.assertIn("alpha is already a replica", output)
     db.expect_protected(beta)
     t.assertEqual((logged(alpha, "cloning"), logged(gamma, "cloning from beta")), (0, 1))
