@@ -16,7 +16,9 @@ let
       [ arbiterPort ];
   allowedTCPPorts = lib.optionals cfg.enable (
     (if cfg.firewallVolumePorts == null then volumePorts else cfg.firewallVolumePorts)
-    ++ lib.optional (!usesOptions || lib.any (group: group.replica != null) (lib.attrValues localGroups)) cfg.port
+    ++ lib.optional (
+      !usesOptions || lib.any (group: group.replica != null) (lib.attrValues localGroups)
+    ) cfg.port
   );
 
   # The iptables firewall drops all input while it rebuilds its chain, which can outlast a lease.

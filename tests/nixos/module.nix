@@ -173,8 +173,9 @@ in
   "configFile warns about closed ports" = contains "firewallVolumePorts" (
     toString (ownFile null).warnings
   );
-  "configFile opens the listed ports" = expect [
+  "configFile opens the listed ports and that of the tunnel" = expect [
     7403
+    7400
   ] (ownFile [ 7403 ]).networking.firewall.allowedTCPPorts;
   "configFile passes the key to replication" = contains "node.key:/run/secrets/key" (
     unit "hotspare-replicate@.service" (ownFile null)
