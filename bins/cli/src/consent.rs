@@ -1,23 +1,19 @@
 //! Keeps a script from destroying data or overruling the cluster unless it passes `--yes`.
 
-use hotspare_daemon::shell_quote;
 use hotspare_os::prelude::*;
 use hotspare_ui::args::{Command, VolumeCommand};
-use hotspare_ui::prompt::is_interactive;
+use hotspare_ui::prompt::{command_with, is_interactive};
 
 /// Fails if `command` would have to ask for consent, but has no terminal.
 pub fn check(command: &Command) -> Result {
     let Some(effect) = unconfirmed_effect(command).filter(|_| !is_interactive()) else {
         return Ok(());
     };
-    let mut words = vec!["hotspare".to_owned(), "--yes".into()];
-    let given = std::env::args().skip(1);
-    words.splice(1..1, given.map(|word| shell_quote(&word).to_string()));
     fail!(
         Usage,
         "no changes were made: this command {effect}, and there is no terminal to confirm that",
         help = "To confirm it, run: {}",
-        words.join(" ")
+        command_with("--yes")
     );
 }
 

@@ -218,9 +218,10 @@ impl Migration {
                 && !(options.is_source_chosen && only_on(source, node)?.is_some())
             {
                 problems.push(format!(
-                    "{node} has data that {source} lacks, such as {}. To use the data of {source}, add \
-                     --ignore-data-of {node}. To use that of {node}, give `setup` --copy-from {node}, or switch over to it",
-                    hotspare_daemon::strip_controls(&path)
+                    "{node} has data that {source} lacks, such as {}. If that is the service's data, make {node} the \
+                     source. To use the data of {source} instead, run: {}",
+                    hotspare_daemon::strip_controls(&path),
+                    hotspare_ui::prompt::command_with(&format!("--ignore-data-of {node}"))
                 ));
             }
         }

@@ -40,6 +40,13 @@ pub fn explain_undo(yes: bool, text: &str) {
     }
 }
 
+/// Renders the running command with more options.
+pub fn command_with(options: &str) -> String {
+    let given = std::env::args().skip(1);
+    let words = given.map(|word| format!(" {}", hotspare_daemon::shell_quote(&word)));
+    format!("hotspare{} {options}", String::from_iter(words))
+}
+
 /// Asks a question on the terminal, and returns the trimmed answer.
 pub fn ask(question: &str) -> Result<String> {
     if !io::stderr().is_terminal() {

@@ -5,7 +5,7 @@
 from data_site import SETUP, SETUP_WITHOUT_VOLUME, DataSite, refuse, run
 
 NODES = "hotspare setup alpha beta witness --witness witness --outage-budget 10s"
-BROKER = f"{NODES} --group broker --unit broker.service --data /srv/broker --size 40M"
+BROKER = f"{NODES} --group broker --unit broker.service --data /srv/broker --size 40M --ignore-data-of beta"
 WEB = f"{NODES} --group web --unit nginx.service --address 192.0.2.100/24 --addresses-first"
 HAS_STANDBY = "(hotspare status || true) | grep '^DEGRADED broker runs on .*, but may not work the same'"
 # Like RabbitMQ, it has a private configuration and names its data after the host.
