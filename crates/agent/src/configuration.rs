@@ -22,7 +22,7 @@ use std::path::Path;
 pub fn check(text: &str) -> Result<Vec<String>> {
     file::ensure_config_writable()?;
     let config = parse(text)?;
-    identity::this_node(&config, None)?;
+    let me = identity::this_node(&config, None)?;
     hotspare_checks::locations::ensure_safe(&config)?;
     if active::text().is_empty() {
         let _ = hotspare_checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
@@ -37,6 +37,11 @@ pub fn check(text: &str) -> Result<Vec<String>> {
     let known = known.unwrap_or_default();
     let mut checks = find(&config);
     checks.retain(|it| !known.contains(it));
+
+    // Where the processes of a new group already run shows whether the gate could stop them.
+    let is_new = |name: &str| active::last_applied().is_none_or(|it| it.group(name).is_none());
+    let new = config.groups_of(&me.name).filter(|it| is_new(&it.name));
+    checks.extend(new.filter_map(hotspare_checks::containers::find_escape));
 
     let lines = [
         checks,
