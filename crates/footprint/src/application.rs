@@ -12,7 +12,7 @@ use hotspare_checks::properties::LoadedUnits;
 use hotspare_checks::units::does_nothing;
 use hotspare_config::is_own_unit;
 use hotspare_node::{node, slice};
-use hotspare_os::known_services::{HOST_PORTS, is_host_service};
+use hotspare_os::known_services::{HOST_PORTS, USER_DATA, is_host_service};
 use hotspare_protocol::footprint::{Accepted, Application, Part, Roots};
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
@@ -155,6 +155,23 @@ fn working_units(loaded: &LoadedUnits, unit: &str) -> Vec<Part> {
 /// A mail server reads its tables only when a message arrives, so its configuration shows what it uses.
 fn is_mail_server(unit: &str) -> bool {
     unit.starts_with("postfix") || unit.starts_with("exim")
+}
+
+/// Lists where `unit` may keep the files of login users. A home with SSH keys is an administrator's, and must stay.
+fn user_data(unit: &str) -> Vec<PathBuf> {
+    let serves = |(names, _): &&(&str, &str)| names.split(' ').any(|it| unit.starts_with(it));
+    let places = USER_DATA
+        .iter()
+        .filter(serves)
+        .flat_map(|it| it.1.split(' '));
+    let expand = |place: &str| match place.strip_prefix('~') {
+        Some(rest) => Vec::from_iter(
+            hotspare_os::files::names("/home").map(|user| format!("/home/{user}{rest}").into()),
+        ),
+        None => vec![PathBuf::from(place)],
+    };
+    let all = places.flat_map(expand);
+    Vec::from_iter(all.filter(|it| !it.join(".ssh/authorized_keys").exists()))
 }
 
 /// Recognises an SQLite database, which a service may not have opened since it started.
@@ -390,6 +407,15 @@ impl<'a> Machine<'a> {
             }
             if let Some(home) = self.home(part) {
                 add(home, format!("it belongs to the home of {name}"));
+            }
+            for directory in user_data(name) {
+                let reason = format!("{name} serves the files of users from there");
+                let mut part = Part::new(&directory.to_string_lossy(), Some(reason));
+                part.user = Some(name.clone());
+                part.has_data = !search_data(&directory, Duration::MAX, self.scope).is_empty();
+                if part.has_data {
+                    found.entry(directory).or_insert(part);
+                }
             }
         }
         let all = Vec::from_iter(found.keys().cloned());

@@ -82,7 +82,9 @@ fn list_root(root: &str, earlier: &Listing, scope: &LocalScope) -> io::Result<Li
             let owner = i64::from(file.uid()) << 32 | i64::from(file.gid());
             (0, [file.mode().into(), owner])
         } else if file.len() > SIZE_MAX as u64 {
-            refuse("it is larger than 1 MiB; keep it on a volume");
+            if !is_as_packaged(name, &file) {
+                refuse("it is larger than 1 MiB; keep it on a volume");
+            }
             (0, [0, 0])
         } else {
             let size = if file.is_file() { file.len() } else { 0 };
@@ -107,6 +109,12 @@ fn list_root(root: &str, earlier: &Listing, scope: &LocalScope) -> io::Result<Li
         }
     }
     Ok(found)
+}
+
+/// Checks whether a package has installed the file, which then has an earlier date than its creation until it is edited.
+fn is_as_packaged(path: &str, file: &fs::Metadata) -> bool {
+    let is_unedited = matches!((file.modified(), file.created()), (Ok(at), Ok(born)) if at < born);
+    is_unedited && super::versions::owners([path]).is_ok_and(|it| !it.is_empty())
 }
 
 /// Returns the listed files and their contents. The links that NixOS manages are left out.

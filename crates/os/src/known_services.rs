@@ -132,8 +132,15 @@ pub const CONTAINER_STORES: [&str; 7] = [
 /// Container engines keep images and runtime state here. Only their volumes hold data.
 pub const CONTAINER_STORAGE: [&str; 3] = ["/var/lib/cni", "/var/lib/containers", "/var/lib/docker"];
 
+/// The servers that hand out the files of login users, and where those are. `~` stands for each home directory.
+pub const USER_DATA: [(&str, &str); 2] = [
+    ("courier dovecot", "/var/mail ~/mail ~/Maildir"),
+    ("proftpd pure-ftpd vsftpd", "~"),
+];
+
 /// Directories whose contents need not survive a failover.
-pub const VOLATILE_STATE: [&str; 6] = [
+pub const VOLATILE_STATE: [&str; 7] = [
+    "/var/lib/apt-cacher-ng",
     "/var/lib/chrony",
     "/var/lib/php/sessions",
     "/var/lib/systemd",

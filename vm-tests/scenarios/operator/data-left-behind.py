@@ -38,6 +38,14 @@ with subtest("a third machine with the same service keeps its files"):
     refuse(alpha, SETUP.replace("--witness witness", ""), "add --witness witness")
     run(alpha, SETUP.replace("--witness witness", "--all-candidates --exclude /srv/site --dry-run"))
 
+with subtest("the files of login users count for a server that hands them out"):
+    for node in (alpha, beta):
+        node.copy_text("/etc/systemd/system/vsftpd.service", "[Service]\nExecStart=sleep infinity\n")
+        node.succeed("useradd -m ann; useradd -m bob; systemctl start vsftpd")
+    alpha.succeed("echo 1 > /home/ann/report")
+    refusal = alpha.fail(f"{SETUP.replace('wiki', 'vsftpd')} 2>&1", timeout=120)
+    t.assertRegex(refusal, r"add: --exclude /home/ann\s*$")
+
 with subtest("--yes does not leave a site behind, and the printed command replicates it"):
     refusal = alpha.fail(f"{SETUP} 2>&1", timeout=120)
     t.assertIn("add: --exclude /srv/site", refusal)
