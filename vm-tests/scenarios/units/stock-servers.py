@@ -15,7 +15,7 @@ def expect(port, request, reply):
 
 SERVERS = [
     # Socket and path activation
-    Server("atftpd", "atftpd.socket", "", "curl -sS tftp://$HOST/page", "echo page > /srv/tftp/page"),
+    Server("atftpd", "atftpd.socket", "/srv/tftp", "curl -sS tftp://$HOST/page", "echo page > /srv/tftp/page"),
     Server("beanstalkd", "beanstalkd.socket", "/var/lib/beanstalkd", expect(11300, "list-tubes", "^OK"),
            r"""echo 'BEANSTALKD_EXTRA="-b /var/lib/beanstalkd"' >> default/beanstalkd; mkdir systemd/system/beanstalkd.socket.d
            printf '[Socket]\nListenStream=\nListenStream=11300\n' > systemd/system/beanstalkd.socket.d/listen.conf"""),
