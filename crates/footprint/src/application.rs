@@ -157,7 +157,7 @@ fn is_mail_server(unit: &str) -> bool {
     unit.starts_with("postfix") || unit.starts_with("exim")
 }
 
-/// Lists where `unit` may keep the files of login users. A home with SSH keys is an administrator's, and must stay.
+/// Lists where `unit` may keep the files of login users.
 fn user_data(unit: &str) -> Vec<PathBuf> {
     let serves = |(names, _): &&(&str, &str)| names.split(' ').any(|it| unit.starts_with(it));
     let places = USER_DATA
@@ -171,7 +171,7 @@ fn user_data(unit: &str) -> Vec<PathBuf> {
         None => vec![PathBuf::from(place)],
     };
     let all = places.flat_map(expand);
-    Vec::from_iter(all.filter(|it| !it.join(".ssh/authorized_keys").exists()))
+    Vec::from_iter(all.filter(|it| places::can_move(it)))
 }
 
 /// Recognises an SQLite database, which a service may not have opened since it started.
@@ -323,6 +323,7 @@ impl<'a> Machine<'a> {
             let mut paths = preview::used_paths(&other.unit);
             if is_mail_server(&other.name) {
                 paths.extend(other.hints.references.iter().cloned());
+                paths.push("/var/mail".into());
             }
             let shared = data
                 .keys()
@@ -408,14 +409,15 @@ impl<'a> Machine<'a> {
             if let Some(home) = self.home(part) {
                 add(home, format!("it belongs to the home of {name}"));
             }
-            for directory in user_data(name) {
+            // Once one user has files, the others will follow.
+            let has_data = |it: &PathBuf| !search_data(it, Duration::MAX, self.scope).is_empty();
+            let users = Some(user_data(name)).filter(|it| it.iter().any(has_data));
+            for directory in users.into_iter().flatten() {
                 let reason = format!("{name} serves the files of users from there");
                 let mut part = Part::new(&directory.to_string_lossy(), Some(reason));
                 part.user = Some(name.clone());
-                part.has_data = !search_data(&directory, Duration::MAX, self.scope).is_empty();
-                if part.has_data {
-                    found.entry(directory).or_insert(part);
-                }
+                part.has_data = has_data(&directory);
+                found.entry(directory).or_insert(part);
             }
         }
         let all = Vec::from_iter(found.keys().cloned());

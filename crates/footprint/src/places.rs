@@ -161,6 +161,12 @@ pub fn can_replicate(directory: &Path) -> bool {
         && !hotspare_config::is_system_directory(directory)
 }
 
+/// Also accepts a directory of a login user, unless it holds the keys of an administrator.
+pub fn can_move(directory: &Path) -> bool {
+    let is_of_user = directory.parent().is_some_and(|it| it.starts_with("/home"));
+    can_replicate(directory) || is_of_user && !directory.join(".ssh/authorized_keys").exists()
+}
+
 /// Returns where a file that was written in `directory` may be now. Maildirs and other stores stage files in `tmp`.
 pub fn destinations(directory: &Path) -> Vec<PathBuf> {
     match directory.parent().filter(|parent| {

@@ -381,7 +381,7 @@ impl<'a> Comparison<'a> {
                     "  To add it, run: hotspare setup {} --data {quoted} --group {name} --copy-from {node}",
                     Vec::from_iter(words).join(" ")
                 );
-            } else if places::can_replicate(Path::new(directory)) && !has_mount {
+            } else if places::can_move(Path::new(directory)) && !has_mount {
                 let volume = choose_volume_name(name, directory, &mut taken);
                 say!(
                     "  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}"

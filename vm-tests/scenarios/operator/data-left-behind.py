@@ -45,6 +45,7 @@ with subtest("the files of login users count for a server that hands them out"):
     alpha.succeed("echo 1 > /home/ann/report")
     refusal = alpha.fail(f"{SETUP.replace('wiki', 'vsftpd')} 2>&1", timeout=120)
     t.assertRegex(refusal, r"add: --exclude /home/ann\s*$")
+    t.assertRegex(refusal, "To replicate it, run: .* --data /home/ann --data /home/bob")
 
 with subtest("--yes does not leave a site behind, and the printed command replicates it"):
     refusal = alpha.fail(f"{SETUP} 2>&1", timeout=120)
