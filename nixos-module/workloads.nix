@@ -103,12 +103,14 @@ in
   );
 
   config = lib.mkIf cfg.enable {
-    warnings = concatAttrs (
+    assertions = concatAttrs (
       name: group:
-      map (
-        unit:
-        "hotspare: ${unit} belongs to group ${name}, of which this node is no candidate, so it can start here without a gate. Enable it only on the candidates, unless this is an unrelated instance."
-      ) (lib.filter (startsUngated name) group.services)
+      map (unit: {
+        assertion = lib.elem unit cfg.unrelatedUnits;
+        message = ''
+          hotspare: ${unit} belongs to group ${name}, of which this node is no candidate, so it would run here and on the primary at once.
+          Enable it only on the candidates. If this is an unrelated instance, add: services.hotspare.unrelatedUnits = [ "${unit}" ];'';
+      }) (lib.filter (startsUngated name) group.services)
     ) cfg.groups;
 
     systemd.services = listed ".service";

@@ -30,6 +30,9 @@ in
       defaultsToText "the ports of the volumes in `groups`" (types.listOf types.port)
         "TCP ports to open for volume replication. This is only needed with {option}`services.hotspare.configFile`."
     );
+    unrelatedUnits = example [ "nginx.service" ] (
+      listOf types.str "Units that run on this machine for its own purposes, although a group of other nodes lists the same name."
+    );
     derived = mkOption {
       type = types.attrsOf types.anything;
       readOnly = true;

@@ -151,6 +151,28 @@ in
       systemd.services.persist-key = daemon { wantedBy = [ "local-fs.target" ]; };
     })
   );
+  "a group's unit on a witness is refused, unless it is declared unrelated" =
+    let
+      refusals =
+        unrelatedUnits:
+        let
+          config = on "witness" { services = [ "worker.service" ]; } {
+            services.notes.enable = false;
+            services.hotspare = { inherit unrelatedUnits; };
+            systemd.services.worker = {
+              wantedBy = [ "multi-user.target" ];
+              script = "run";
+            };
+          };
+        in
+        lib.count (it: !it.assertion) config.assertions;
+    in
+    expect
+      [ 1 0 ]
+      [
+        (refusals [ ])
+        (refusals [ "worker.service" ])
+      ];
   "a witness runs no footprint monitor" =
     expect false
       (on "witness" (group // { footprint = "enforce"; }) { }).systemd.services.hotspare-footprint.enable;

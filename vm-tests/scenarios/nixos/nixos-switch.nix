@@ -11,6 +11,7 @@ let
       nginx.virtualHosts.default.locations."= /new".return = "204";
     };
     specialisation.alone.configuration.services.hotspare.voters = [ "beta" ];
+    specialisation.without-alpha.configuration.services.hotspare.unrelatedUnits = [ "nginx.service" ];
     specialisation.without-alpha.configuration.services.hotspare.groups.default.candidates =
       lib.mkForce
         [ "beta" ];

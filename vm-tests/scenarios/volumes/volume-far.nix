@@ -6,4 +6,5 @@
   ];
   defaults.services.hotspare.groups.default.holdDown = "2s";
   nodes.witness.services.nginx.enable = true;
+  nodes.witness.services.hotspare.unrelatedUnits = [ "nginx.service" ];
 }

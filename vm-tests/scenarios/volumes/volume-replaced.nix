@@ -5,4 +5,5 @@
     ../../nixos/editable.nix
   ];
   nodes.witness.services.nginx.enable = true;
+  nodes.witness.services.hotspare.unrelatedUnits = [ "nginx.service" ];
 }

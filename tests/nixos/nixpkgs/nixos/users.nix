@@ -20,6 +20,13 @@ let
       )
     )) { };
   idFlag = flag: value: lib.optionalString (value != null) "--non-unique ${flag} ${toString value}";
+  scripts =
+    isAfterEtc:
+    map (script: "${script.text}\n") (
+      lib.filter (script: lib.elem "etc" script.deps == isAfterEtc) (
+        lib.attrValues config.system.activationScripts
+      )
+    );
 in
 {
   options.users = {
@@ -37,8 +44,9 @@ in
     };
   };
 
+  config.system.build.afterEtc = lib.concatStrings (scripts true);
   config.system.build.createUsers = lib.concatStrings (
-    lib.mapAttrsToList (_: script: "${script.text}\n") config.system.activationScripts
+    scripts false
     ++ lib.mapAttrsToList (
       _: group:
       "grep -q ^${group.name}: /etc/group || groupadd --system ${idFlag "--gid" group.gid} ${group.name}\n"
