@@ -36,6 +36,9 @@ alpha.succeed("systemctl stop app; mkdir /srv/site; head -c 1M /dev/urandom > /s
 with subtest("a third machine with the same service keeps its files"):
     install(witness, "1.0-1")
     refuse(alpha, SETUP.replace("--witness witness", ""), "add --witness witness")
+    witness.succeed("systemctl start wiki")
+    refuse(alpha, SETUP.replace("--witness witness", "").replace("--copy-from alpha", ""), "add --witness witness")
+    witness.succeed("systemctl stop wiki")
     run(alpha, SETUP.replace("--witness witness", "--all-candidates --exclude /srv/site --dry-run"))
 
 with subtest("the files of login users count for a server that hands them out"):

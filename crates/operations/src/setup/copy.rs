@@ -7,7 +7,6 @@ use hotspare_cluster::volume_config::add_sync_paths;
 use hotspare_cluster::{ensure_no_problems, refuse};
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
-use hotspare_remote::Facts;
 use hotspare_ui::prompt::{ask, is_interactive};
 
 #[derive(Default)]
@@ -41,46 +40,53 @@ pub fn resolve_source(options: &mut SetupOptions) -> Result {
 
 /// Checks whether the units of `--copy-from` could be copied to every node, so that none is left to be the witness.
 fn could_copy_everywhere(options: &SetupOptions, all: &FactsByNode) -> bool {
-    let source = source_without_witness(options, all);
-    source.is_some_and(|it| it.local_units.len() == it.installed.len())
+    let source = options
+        .args
+        .copy_from
+        .as_ref()
+        .filter(|_| !is_decided(options, all));
+    source.is_some_and(|it| all[it].local_units.len() == all[it].installed.len())
 }
 
-/// Returns the facts of the node of `--copy-from`, unless the options or the number of nodes decide who gets its files.
-fn source_without_witness<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a Facts> {
-    let args = &options.args;
-    let is_decided = args.all_candidates || !args.witnesses.is_empty() || all.len() <= 2;
-    Some(&all[args.copy_from.as_ref().filter(|_| !is_decided)?])
+/// Returns whether the options or the number of nodes decide which nodes are standbys.
+fn is_decided(options: &SetupOptions, all: &FactsByNode) -> bool {
+    options.args.all_candidates || !options.args.witnesses.is_empty() || all.len() <= 2
 }
 
-/// Suggests a witness if the copy could replace the files of a node that is not meant to be a standby.
+/// Suggests a witness if a node that is not meant to be a standby could lose its own files or its running service.
 pub fn undecided_witness(options: &SetupOptions, all: &FactsByNode) -> Option<String> {
-    let has_standby = all.values().filter(|it| !it.installed.is_empty()).count() > 1;
-    let has_no_witness = source_without_witness(options, all).is_some()
-        && all.iter().all(|(name, it)| options.is_candidate(name, it));
     let args = &options.args;
     let last = args
         .nodes
         .iter()
-        .rfind(|it| Some(*it) != args.copy_from.as_ref());
-    last.filter(|_| has_no_witness || could_copy_everywhere(options, all) && !has_standby)
-        .cloned()
+        .rfind(|it| Some(*it) != args.copy_from.as_ref())?;
+    let has_standby = all.values().filter(|it| !it.installed.is_empty()).count() > 1;
+    let has_no_witness =
+        !is_decided(options, all) && all.iter().all(|(name, it)| options.is_candidate(name, it));
+    let is_harmed = args.copy_from.is_some()
+        || all
+            .get(last)
+            .is_some_and(|it| !it.active.is_empty() && !it.runs)
+            && !args.adopt;
+    (has_no_witness && is_harmed || could_copy_everywhere(options, all) && !has_standby)
+        .then(|| last.clone())
 }
 
 /// Counts the source's own unit files as installed on the nodes that will get them.
 pub fn add_local_units(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
     let args = &options.args;
+    if let Some(last) = undecided_witness(options, all) {
+        refuse!(
+            "{last} would become a standby, and lose its own service; add --witness {}, or name another node that only \
+             votes, or add --all-candidates",
+            options.destinations[&last]
+        );
+    }
     let Some(name) = &args.copy_from else {
         return Ok(());
     };
     let local = all[name].local_units.clone();
     let is_undecided = could_copy_everywhere(options, all);
-    if let Some(last) = undecided_witness(options, all) {
-        refuse!(
-            "every node would get the files of {name} in place of its own; add --witness {}, or name another node that \
-             only votes, or add --all-candidates",
-            options.destinations[&last]
-        );
-    }
     for (node, facts) in all {
         if !(args.witnesses.contains(node) || is_undecided && facts.installed.is_empty()) {
             let missing = Vec::from_iter(
