@@ -271,6 +271,22 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
         return finding.on(&node.name).because(reasons).advise([action]);
     }
 
+    // Nobody can take over until the group has stopped, whatever else the candidates report.
+    if let Some(node) = state
+        .with(CandidateCondition::Stopping)
+        .find(|it| it.failed.is_none())
+    {
+        let action = format!(
+            "if this takes too long, check `systemctl list-jobs` on {}",
+            node.name
+        );
+        let finding = finding!(NoPrimary, "{name} is stopping on {}", node.name);
+        return finding
+            .on(&node.name)
+            .because([node.state.clone()])
+            .advise([action]);
+    }
+
     let since = state
         .served_ms
         .map(|ms| format!(" since {} ({})", snapshot.clock_time(ms), span(ms)))

@@ -124,6 +124,19 @@ fn a_node_without_quorum_names_its_failed_service_and_is_not_unreachable() {
 }
 
 #[test]
+fn a_slow_switchover_is_not_blamed_on_an_earlier_failure() {
+    let mut s = healthy();
+    fail(&mut s, "a.service (hung)");
+    report(&mut s, 1).failed = report(&mut s, 0).failed.take();
+    report(&mut s, 0).condition = Condition::Stopping;
+    assert!(
+        summary(&s)[0].ends_with("is stopping on alpha"),
+        "{}",
+        render(&s)
+    );
+}
+
+#[test]
 fn a_failover_in_progress_needs_no_switchover() {
     let mut s = healthy();
     fail(&mut s, "a.service (hung)");
