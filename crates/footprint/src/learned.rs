@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// A file in a directory that a service has written to is attributed to it if it was modified this recently.
 const RECENT: Duration = Duration::from_secs(120);
@@ -33,6 +33,9 @@ pub struct Learned {
     data: BTreeMap<String, String>,
     /// When the use of each data directory began, in seconds since 1970. Older files are not attributed to the service.
     since: BTreeMap<String, i64>,
+    /// The state directories of the group's units, each with the time at which its unit has left the group.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    state: BTreeMap<PathBuf, Option<SystemTime>>,
     /// The local databases outside the group that it has connected to, by their data directories.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: BTreeMap<String, String>,
@@ -92,6 +95,23 @@ impl Learned {
         }
     }
 
+    /// Forgets the data of the units that have left the group. Their last writes can still arrive for a while.
+    fn forget_former_units(&mut self, current: Vec<PathBuf>, now: SystemTime) {
+        for (directory, left) in &mut self.state {
+            if !current
+                .iter()
+                .any(|it| it.starts_with(directory) || directory.starts_with(it))
+            {
+                left.get_or_insert(now);
+                self.data
+                    .retain(|it, _| !Path::new(it).starts_with(directory));
+            }
+        }
+        self.state
+            .retain(|_, left| left.is_some_and(|at| now < at + RECENT));
+        self.state.extend(current.into_iter().map(|it| (it, None)));
+    }
+
     /// Replaces the examples that are gone, and forgets the directories that no longer have any of the service's data.
     fn refresh_data(&mut self, scope: &LocalScope) {
         for (directory, example) in std::mem::take(&mut self.data) {
@@ -147,11 +167,12 @@ impl Learned {
         let state = units
             .iter()
             .flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
-        for directory in state
-            .filter_map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new()))
-        {
-            self.record_data(&directory, scope, || recent_file(&directory, scope));
+        let resolve = |name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new());
+        let state = Vec::from_iter(state.filter_map(resolve));
+        for directory in &state {
+            self.record_data(directory, scope, || recent_file(directory, scope));
         }
+        self.forget_former_units(state, SystemTime::now());
 
         let mut roots = self.roots(scope, survey);
         let mounts: Vec<&str> = group
@@ -500,6 +521,23 @@ mod tests {
         );
         scope.excluded.push(root.path().into());
         assert_eq!(recent_file(root.path(), &scope), None);
+    }
+
+    #[test]
+    fn the_data_of_a_removed_unit_is_forgotten_unless_the_group_keeps_writing_it() {
+        let mut learned = Learned::default();
+        let mut round = |units: &[&str], seconds| {
+            learned
+                .data
+                .extend(["/a", "/b"].map(|it| (it.into(), String::new())));
+            let now = std::time::UNIX_EPOCH + Duration::from_secs(seconds);
+            learned.forget_former_units(units.iter().map(PathBuf::from).collect(), now);
+            Vec::from_iter(learned.data.keys().cloned())
+        };
+        assert_eq!(round(&["/a", "/b"], 0), ["/a", "/b"]);
+        assert_eq!(round(&["/a"], 10), ["/a"]);
+        assert_eq!(round(&["/a"], 200), ["/a"]);
+        assert_eq!(round(&["/a"], 210), ["/a", "/b"]);
     }
 
     #[test]
