@@ -1,10 +1,34 @@
 //! Names the parts of a group that an edit can add. A node holds an addition back until it is safe.
 
-use crate::{Address, BindMount, Group, Probe, Volume, digest};
+use crate::{Address, BindMount, Group, Probe, ProbeKind, Volume, digest};
 use std::collections::BTreeSet;
 
 /// The names of parts, which nodes store. A unit has its own name, and every other name contains a space.
 pub type Parts = BTreeSet<String>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartKind {
+    Unit,
+    Probe,
+    /// A volume, a bind mount or an address.
+    Resource,
+}
+
+impl PartKind {
+    #[must_use]
+    pub fn of(part: &str) -> Self {
+        match part.split_once(' ') {
+            None => Self::Unit,
+            Some(("probe", _)) => Self::Probe,
+            Some(_) => Self::Resource,
+        }
+    }
+}
+
+/// Returns the units among `parts`.
+pub fn units(parts: &Parts) -> impl Iterator<Item = &String> {
+    parts.iter().filter(|it| PartKind::of(it) == PartKind::Unit)
+}
 
 const PUBLIC_STATE: &str = "/var/lib/";
 const PRIVATE_STATE: &str = "/var/lib/private/";
@@ -46,7 +70,14 @@ impl Address {
 impl Probe {
     #[must_use]
     pub fn part(&self) -> String {
-        format!("probe {:x}", digest(format!("{:?}", self.kind).as_bytes()))
+        // Nodes have stored the digests of this spelling.
+        let spelling = match &self.kind {
+            ProbeKind::Ping(address) => format!("Ping({address})"),
+            ProbeKind::Http(url) => format!("Http({url:?})"),
+            ProbeKind::Tcp(address) => format!("Tcp({address})"),
+            ProbeKind::Exec(words) => format!("Exec({words:?})"),
+        };
+        format!("probe {:x}", digest(spelling.as_bytes()))
     }
 }
 
