@@ -44,8 +44,8 @@ let
     ++ lib.optional (cfg.secretFile != null) "cluster.secret:${cfg.secretFile}";
   };
 
-  # On SIGHUP a daemon re-executes its command line. The unit contains no store path, so that a
-  # switch reloads it unless its settings really changed.
+  # On SIGHUP a daemon loads the configuration and any new program. The unit contains no store path,
+  # so that a switch reloads it unless its settings really changed.
   reloadInPlace = command: {
     overrideStrategy = "asDropin";
     stopIfChanged = false;
@@ -68,6 +68,14 @@ let
       "/run/current-system/sw/bin/kill -HUP $MAINPID"
     ];
   };
+
+  withPrograms = "PATH=${
+    lib.makeBinPath [
+      cfg.package
+      config.systemd.package
+      pkgs.util-linux
+    ]
+  }:$PATH";
 
   # The daemons receive secrets as credentials, but commands such as `hotspare doctor` look in /etc.
   linkSecret =
@@ -155,11 +163,20 @@ in
       # This links the generator as well as the units.
       systemd.packages = [ cfg.package ];
 
+      # The switch then reloads systemd and the daemons. A refusal leaves the active configuration alone, and status
+      # reports it. At boot, hotspare-keep.service submits the file.
+      system.activationScripts.hotspare-submit = {
+        deps = [
+          "etc"
+          "hotspare-migrate"
+        ];
+        text = ''
+          [ ! -e /run/booted-system ] || ${withPrograms} hotspare apply --no-reload || true
+        '';
+      };
+
       systemd.services = replicationUnits // {
-        # On a node without a vote, a switch restarts no other daemon that saves the admitted configuration.
-        hotspare-heartbeat = daemon true // {
-          wants = [ "hotspare-keep.service" ];
-        };
+        hotspare-heartbeat = daemon true;
         # On a busy host, a restart can outlast the lease, because it waits for the arbiter's restart.
         hotspare-leased = lib.mkMerge [
           (daemon isCandidate)
@@ -204,12 +221,7 @@ in
     (lib.optionalAttrs (options.system ? preSwitchChecks) {
       system.preSwitchChecks = mkIf cfg.enable {
         hotspare = ''
-          PATH=${
-            lib.makeBinPath [
-              cfg.package
-              config.systemd.package
-            ]
-          }:$PATH hotspare apply --dry-run --file ${configFile}
+          ${withPrograms} hotspare apply --dry-run --file ${configFile}
         '';
       };
     })

@@ -23,7 +23,7 @@ _hotspare__gate() {
 
     case "${cmd}" in
         hotspare__gate)
-            opts="-h --slice --address --replica --config --protect --source --device --fs-type --mount --watch --encrypted --timer --act --help"
+            opts="-h --slice --address --replica --protect --source --device --fs-type --mount --watch --encrypted --timer --act --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -38,10 +38,6 @@ _hotspare__gate() {
                     return 0
                     ;;
                 --replica)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --config)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -1,7 +1,6 @@
 complete -c hotspare-gate -l slice -d 'The slice that the group\'s services run in [default: cluster-GROUP.slice]' -r
 complete -c hotspare-gate -l address -d 'An address of the group, as ADDRESS/PREFIX@INTERFACE; may be repeated' -r
 complete -c hotspare-gate -l replica -d 'The group\'s replica unit, which is killed with the group and then restarted' -r
-complete -c hotspare-gate -l config -d 'The configuration that the units were generated from; a copy is saved while the lease is held' -r -F
 complete -c hotspare-gate -l protect -d 'For `premount`: the mount point to write-protect' -r -F
 complete -c hotspare-gate -l source -d 'For `premount`: the directory on the volume that is mounted there' -r
 complete -c hotspare-gate -l device -d 'For `premount`: the device to check' -r -F

@@ -501,7 +501,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__apply)
-            opts="-h --dry-run --file --help"
+            opts="-h --dry-run --file --no-reload --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2405,12 +2405,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__status)
-            opts="-v -h --verbose --watch --check --json --help"
+            opts="-v -h --verbose --watch --wait --check --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --wait)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;

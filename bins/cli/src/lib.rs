@@ -110,6 +110,16 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Keygen { out, force } => keygen::keygen(&out, force),
         Command::Status { check: true, .. } => Ok(views::check()),
         Command::Status { watch: true, .. } if node::config().is_some() => views::watch(),
+        Command::Status {
+            wait: Some(limit),
+            json,
+            verbose,
+            ..
+        } => {
+            let waited = hotspare_status::settled::wait(limit);
+            let shown = views::show_status(json, verbose)?;
+            waited.map(|()| shown)
+        }
         Command::Status { json, verbose, .. } => views::show_status(json, verbose),
         Command::Switchover { group, to } => {
             switchover::warn_of_unhealthy_target(&group, to.as_deref());
@@ -121,8 +131,9 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Apply {
             dry_run: true,
             file,
+            ..
         } => impact::predict(&file, hotspare_daemon::admission::Origin::Apply),
-        Command::Apply { .. } => hotspare_cluster::apply::check_and_apply(),
+        Command::Apply { no_reload, .. } => hotspare_cluster::apply::check_and_apply(!no_reload),
         Command::Force(args) => force::run(&args),
         Command::ReplacePeer {
             volume,

@@ -30,6 +30,7 @@ mod watcher;
 
 use args::{Args, Command};
 use cluster::GroupClient;
+use hotspare_bus::jobs;
 use hotspare_daemon::{active_config, identity, machine, run, say};
 use hotspare_os::prelude::*;
 use std::process::ExitCode;
@@ -125,7 +126,7 @@ fn release(unit: &Unit) -> Result {
     );
 
     if hotspare_os::unit_block::release(&unit.0)? {
-        hotspare_os::systemctl::daemon_reload()?;
+        jobs::daemon_reload()?;
     }
     if !adapter.is_managed()? {
         unit.start()?;

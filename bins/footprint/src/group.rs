@@ -3,6 +3,7 @@
 use super::manifest::{Assembler, Manifest};
 use super::repairs::RepairWatch;
 use super::sync::{FileSync, channel::MARK, copy_command};
+use hotspare_bus::jobs::Job;
 use hotspare_checks::containers::find_escape;
 use hotspare_config::Group;
 use hotspare_daemon::say_error;
@@ -17,7 +18,7 @@ use hotspare_footprint::{
 use hotspare_ipc::health::runs_here;
 use hotspare_ipc::{ControlReply, ControlRequest, gate_files, moves};
 use hotspare_node::control;
-use hotspare_os::{paths, systemctl};
+use hotspare_os::paths;
 use hotspare_protocol::footprint::{Entries, Footprint};
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};
@@ -283,9 +284,7 @@ impl GroupMonitor {
                 }
 
                 let entries = files::scan(&manifest.roots(), scope)?;
-                if entries != self.checked
-                    && systemctl::run("start --no-block", START_CHECK).is_ok()
-                {
+                if entries != self.checked && Job::Start.queue(&[START_CHECK]).is_ok() {
                     self.checked.clone_from(&entries);
                 }
                 let copied_at = self.sync.as_ref().and_then(FileSync::installed_at);

@@ -48,10 +48,10 @@ fn install(name: &str, is_job: bool) -> Result<Exit> {
 
 /// Returns when the configuration, the packages and the NixOS system last changed.
 fn last_changes() -> [Option<SystemTime>; 3] {
-    let config = std::fs::metadata(hotspare_config::PATH).and_then(|it| it.modified());
+    let config = hotspare_node::generations::last_activation();
     let system = std::fs::symlink_metadata("/run/current-system").and_then(|it| it.modified());
     let packages = hotspare_footprint::versions::last_change();
-    [config.ok(), packages, system.ok()]
+    [config, packages, system.ok()]
 }
 
 fn monitor(every: Duration) -> Result<Exit> {

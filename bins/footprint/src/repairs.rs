@@ -3,13 +3,13 @@
 //! A group with healthy members does not keep moving on the chance of a repair, so it needs such a sign.
 
 use crate::sync::change_time;
+use hotspare_bus::jobs::Job;
 use hotspare_config::Group;
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::say_error;
 use hotspare_footprint::versions;
 use hotspare_ipc::gate_files;
 use hotspare_node::control;
-use hotspare_os::systemctl;
 use hotspare_protocol::footprint::{Entries, Versions};
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::BTreeSet;
@@ -50,8 +50,7 @@ impl RepairWatch {
         if is_faulty && stopped_at.is_some() && (has_removal || has_edit || has_upgrade) {
             // The gate skips this start, and the lease client takes it for a repair.
             let services = group.units.iter().filter(|unit| unit.ends_with(".service"));
-            if let Err(failure) = systemctl::run_all("start --no-block", &Vec::from_iter(services))
-            {
+            if let Err(failure) = Job::Start.queue(&Vec::from_iter(services)) {
                 say_error!("{failure}");
             }
         }

@@ -22,9 +22,6 @@ pub struct Args {
     /// The group's replica unit, which is killed with the group and then restarted.
     #[arg(long, value_name = "UNIT")]
     pub replica: Option<String>,
-    /// The configuration that the units were generated from; a copy is saved while the lease is held.
-    #[arg(long, value_name = "FILE", default_value = hotspare_config::PATH)]
-    pub config: PathBuf,
     /// For `premount`: the mount point to write-protect.
     #[arg(long, value_name = "DIR")]
     pub protect: Option<PathBuf>,

@@ -215,10 +215,7 @@ fn guard(args: &Args) -> Result<Exit> {
         0o644,
     )?;
     if let Err(error) = prove::save_config(args) {
-        say_error!(
-            "cannot keep a copy of {}: {error}, proceeding",
-            args.config.display()
-        );
+        say_error!("cannot keep a copy of the configuration: {error}, proceeding");
     }
     if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
         fail!(Unavailable, "the lease expired before the gate was ready");

@@ -17,7 +17,7 @@ use hotspare_ipc::deployment::Deployed;
 use hotspare_ipc::gate_files::{self, file, open_file};
 use hotspare_ipc::page::PageReader;
 use hotspare_ipc::{Client, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
-use hotspare_os::paths::{GATES, RUNTIME, STALE};
+use hotspare_os::paths::{GATES, STALE};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, systemctl};
 use std::fs;
@@ -82,17 +82,15 @@ pub fn during_stop(args: &Args) {
     }
 }
 
-/// Returns the digest of the configuration that the lease client uses.
-fn digest() -> Option<String> {
-    fs::read_to_string(Path::new(RUNTIME).join("digest")).ok()
+fn active_text() -> std::io::Result<Vec<u8>> {
+    active_config::text(hotspare_config::PATH.as_ref(), None)
 }
 
 /// Saves the configuration of the loaded units, so that the generator keeps them while the group is primary here. If
 /// a daemon-reload has just removed the generator's copy, the active configuration is assumed.
 pub fn save_config(args: &Args) -> std::io::Result<()> {
     let source = gate_files::unit_source(Path::new(gate_files::GENERATED), &args.group);
-    let text = hotspare_config::read(&source)
-        .or_else(|_| active_config::text(&args.config, digest().as_deref()))?;
+    let text = hotspare_config::read(&source).or_else(|_| active_text())?;
     match Deployed::generated(&args.group) {
         Some(deployed) => fs::write(
             file(&args.group, "parts"),
@@ -100,9 +98,8 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
         )?,
         None => files::remove(file(&args.group, "parts"))?,
     }
-    let mut sources = active_config::last_good_paths(&args.config)
-        .into_iter()
-        .chain([args.config.clone()]);
+    let config = Path::new(hotspare_config::PATH);
+    let mut sources = active_config::copies(config).chain([config.into()]);
     let closed = sources
         .any(|source| fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
     atomic_file::write(
@@ -113,34 +110,18 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
 }
 
 /// Requests a daemon-reload (through hotspare-refresh.path) if a new configuration was applied while the group was primary
-/// here. The lease client takes no role until the reload is done. A file that was edited but not applied must
-/// not be loaded; the lease client then reports the outdated units, and requests the reload once the edit is undone.
+/// here. The lease client takes no role until the reload is done.
 fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let was = hotspare_config::read(&held).ok();
     let _ = fs::remove_file(held);
     let _ = fs::remove_file(file(&args.group, "parts"));
-    if was.is_some_and(|was| has_applied_change(&args.config, &was))
+    if was.is_some_and(|was| active_text().is_ok_and(|active| active != was))
         && let Err(error) = fs::create_dir_all(STALE)
             .and_then(|()| fs::write(Path::new(STALE).join(&args.group), ""))
     {
         say_error!("cannot request a reload of the units: {error}\nRun: systemctl daemon-reload");
     }
-}
-
-/// Returns whether the active configuration is no longer the text `previous`, and `file` has its settings.
-fn has_applied_change(file: &Path, previous: &[u8]) -> bool {
-    let Some(digest) = digest() else { return false };
-    let Ok(active) = active_config::text(file, Some(&digest)) else {
-        return false;
-    };
-    if active == previous || active_config::digest_of(&active) != digest {
-        return false;
-    }
-
-    let active = hotspare_config::decode(&active);
-    hotspare_config::read(file)
-        .is_ok_and(|text| active_config::is_equivalent(&hotspare_config::decode(&text), &active))
 }
 
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime

@@ -15,9 +15,7 @@ use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, identity, message_id, run};
 use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
-use hotspare_units::group::{
-    ConfigSource, drop_in_path, render_blocked, render_group, render_support,
-};
+use hotspare_units::group::{drop_in_path, render_blocked, render_group, render_support};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{Files, former, membership, network, node, suspension, takeover};
 use source::ConfigLoader;
@@ -30,7 +28,7 @@ use std::rc::Rc;
 struct Assignment<'a> {
     group: Group,
     config: &'a Config,
-    source: ConfigSource<'a>,
+    source: &'a Path,
 }
 
 /// Runs the generator.
@@ -45,7 +43,7 @@ pub fn main() -> ExitCode {
     run(|args: Args| generate(&args))
 }
 
-/// Writes all units. A group that is primary here gets those of its lease term, whatever the file now contains.
+/// Writes all units. A group that is primary here gets those of its lease term, whatever is active now.
 fn generate(args: &Args) -> Result<Exit> {
     let mut loader = ConfigLoader::default();
     let held = primary_groups(&args.active, &mut loader);
@@ -54,10 +52,7 @@ fn generate(args: &Args) -> Result<Exit> {
         .as_ref()
         .and_then(|active| identify(args, &active.config));
 
-    let source = ConfigSource {
-        file: &args.config,
-        fallback: false,
-    };
+    let source = active.as_ref().map_or(&args.config, |it| &it.file);
     let mut held: Vec<_> = held
         .iter()
         .map(|(group, config)| Assignment {
@@ -68,7 +63,7 @@ fn generate(args: &Args) -> Result<Exit> {
         .collect();
     let mut others = active
         .as_ref()
-        .map_or(Vec::new(), |active| configured_groups(args, active, me));
+        .map_or(Vec::new(), |active| configured_groups(active, me));
     others.retain(|other| held.iter().all(|held| held.group.name != other.group.name));
 
     let unit_files = UnitFiles::system();
@@ -149,16 +144,9 @@ fn identify<'a>(args: &Args, config: &'a Config) -> Option<&'a str> {
 }
 
 /// Returns the groups of `me` that have units, or all such groups if this machine matches no node.
-fn configured_groups<'a>(
-    args: &Args,
-    active: &'a ActiveConfig,
-    me: Option<&'a str>,
-) -> Vec<Assignment<'a>> {
+fn configured_groups<'a>(active: &'a ActiveConfig, me: Option<&'a str>) -> Vec<Assignment<'a>> {
     let config = &active.config;
-    let source = ConfigSource {
-        file: &active.file,
-        fallback: active.file != args.config,
-    };
+    let source = &active.file;
     let groups: Vec<_> = match me {
         Some(me) => config.groups_of(me).collect(),
         None => config.groups.iter().collect(),
@@ -188,8 +176,8 @@ impl Assignment<'_> {
     }
 }
 
-/// Leaves the gate a copy of the text that the group's units come from, because the file can change before the gate
-/// opens. Only root may read it, since the original need not be public. The lease client gets its digest.
+/// Leaves the gate a copy of the text that the group's units come from, because the active one can change before the
+/// gate opens. Only root may read it, since the original need not be public. The lease client gets its digest.
 fn write_source(directory: &Path, group: &str, text: &[u8], digest: u64) -> Result {
     let directory = directory.join("hotspare-sources");
     let path = directory.join(format!("{group}.kdl"));

@@ -69,7 +69,7 @@ pub fn write(directory: &Path, group: &Group, members: &Members) -> Result {
     let deployed = Deployed {
         in_effect,
         held_back: group.held_back.clone(),
-        on_trial: Parts::new(),
+        ..Deployed::default()
     };
     files::write_json(
         Deployed::generated_path(directory, &group.name),

@@ -12,7 +12,7 @@ mod pill;
 mod quality;
 
 use args::{Args, Command};
-use hotspare_bus::heartbeat1::{self, Heartbeat1};
+use hotspare_bus::{Publisher, heartbeat1};
 use hotspare_config::{Config, Node};
 use hotspare_core::Timestamp;
 use hotspare_daemon::alarm::AsyncTimer;
@@ -31,7 +31,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::broadcast;
-use tokio::sync::mpsc::{Receiver, channel};
+use tokio::sync::mpsc::Receiver;
 
 /// Number of events buffered for a slow listener. Beyond that, the listener receives a count of missed events.
 const BACKLOG: usize = 256;
@@ -49,11 +49,13 @@ pub fn main() -> ExitCode {
         } else {
             hotspare_daemon::active_config::load
         };
-        let config = load(&args.config)?;
         if let Some(Command::Format { again }) = args.command {
+            // The disk is formatted before the edit that adds it is applied.
+            let config = hotspare_daemon::active_config::load_current(&args.config)?;
             return disk::format(&config, again);
         }
 
+        let config = load(&args.config)?;
         let me = identity::this_node(&config, args.node.as_deref())?.clone();
         let key = identity::load_key(&config, &me)?;
         if args.check {
@@ -96,8 +98,9 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     let (events, _) = broadcast::channel::<String>(BACKLOG);
     let mut requests = control::accept();
     let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot ID")?;
-    let (bus, updates) = channel(16);
-    tokio::spawn(publish(peers.bus_objects(), updates));
+    let bus = Publisher::default();
+    bus.set(peers.bus_objects());
+    tokio::spawn(bus.task(vec![heartbeat1::NAME.into()]));
 
     let mut terminate =
         signal(SignalKind::terminate()).context(Exit::OsErr, "cannot handle signals")?;
@@ -110,60 +113,61 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
         let mut buffer = [0; 2048];
         let mut changed = Vec::new();
         tokio::select! {
-            biased;
-            received = socket.receive(&mut buffer) => {
-                let (length, source) = received.context(Exit::OsErr, "the network socket failed")?;
-                let now = clock::now();
-                let classify = |node| routes.classify(node, source);
-                let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
-                if let Some(node) = received.outdated {
-                    identity::log_outdated(config, node);
-                }
-                for (node, bytes) in received.send {
-                    socket.send(&bytes, &routes.for_reply(node, source));
-                }
-                if let Some((from, bytes)) = received.message {
-                    routes.learn(Duration::from_nanos(now.boot), from, source);
-                    match decode_beat(&bytes) {
-                        Ok(beat) => changed = peers.on_beat(now, from, &beat),
-                        Err(error) => tracing::warn!("cannot decode a heartbeat from {}: {error}", config.node_name(from)),
+                    biased;
+                    received = socket.receive(&mut buffer) => {
+                        let (length, source) = received.context(Exit::OsErr, "the network socket failed")?;
+                        let now = clock::now();
+                        let classify = |node| routes.classify(node, source);
+                        let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
+                        if let Some(node) = received.outdated {
+                            identity::log_outdated(config, node);
+                        }
+                        for (node, bytes) in received.send {
+                            socket.send(&bytes, &routes.for_reply(node, source));
+                        }
+                        if let Some((from, bytes)) = received.message {
+                            routes.learn(Duration::from_nanos(now.boot), from, source);
+                            match decode_beat(&bytes) {
+                                Ok(beat) => changed = peers.on_beat(now, from, &beat),
+                                Err(error) => tracing::warn!("cannot decode a heartbeat from {}: {error}", config.node_name(from)),
+                            }
+                        }
                     }
-                }
-            }
-            expired = alarm.until(next_beat.boot) => {
-                expired.context(Exit::OsErr, "the timer failed")?;
-                let now = clock::now();
-                next_beat = now.next_turn(peers.interval()); // the other daemons wake up then, too
-                changed = peers.tick(now);
-                routes.refresh();
-                for (node, link, beat) in peers.beats(now) {
-                    // With several links, a learned address could make a dead one look alive.
-                    let learned = routes.learned(node).filter(|_| me.links.len() == 1 && matches!(beat.link, 0 | LOSS_REPORT | SETTINGS_REPORT));
-                    let configured = resolver::cached(&link).into_iter().map(|ip| SocketAddr::new(ip, port));
-                    let to: Vec<_> = learned.into_iter().chain(configured).collect();
-                    for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {
-                        socket.send(&datagram, &to);
-                    }
-                }
-                disk_link.beat(|| peers.disk_beat(me.id, boot), now);
-                notify::ping_watchdog();
+                    expired = alarm.until(next_beat.boot) => {
+                        expired.context(Exit::OsErr, "the timer failed")?;
+                        let now = clock::now();
+                        next_beat = now.next_turn(peers.interval()); // the other daemons wake up then, too
+                        changed = peers.tick(now);
+                        routes.refresh();
+                        for (node, link, beat) in peers.beats(now) {
+                            // With several links, a learned address could make a dead one look alive.
+                            let learned = routes.learned(node).filter(|_| me.links.len() == 1 && matches!(beat.link, 0 | LOSS_REPORT | SETTINGS_REPORT));
+                            let configured = resolver::cached(&link).into_iter().map(|ip| SocketAddr::new(ip, port));
+                            let to: Vec<_> = learned.into_iter().chain(configured).collect();
+                            for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {
+                                socket.send(&datagram, &to);
+                            }
+                        }
+                        disk_link.beat(|| peers.disk_beat(me.id, boot), now);
+                        notify::ping_watchdog();
 
-                // This covers all peers, so doing it for each change would take quadratic time.
-                if !is_published || !changed.is_empty() {
-                    notify::status(&peers.summary());
-                    is_published = bus.try_send(peers.bus_objects()).is_ok();
+                        // This covers all peers, so doing it for each change would take quadratic time.
+                        if !is_published || !changed.is_empty() {
+                            notify::status(&peers.summary());
+                            bus.set(peers.bus_objects());
+        is_published = true;
+                        }
+                    }
+                    Some(found) = disk_link.read() => {
+                        let now = clock::now();
+                        changed = peers.on_disk(now, me.id, &found.beats, found.elapsed);
+                        if let Some(pill) = disk_link.finish_round(found) {
+                            pill::trigger_reset(config, pill);
+                        }
+                    }
+                    Some((once, connection)) = requests.recv() => control::stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
+                    _ = terminate.recv() => return Ok(Exit::Done),
                 }
-            }
-            Some(found) = disk_link.read() => {
-                let now = clock::now();
-                changed = peers.on_disk(now, me.id, &found.beats, found.elapsed);
-                if let Some(pill) = disk_link.finish_round(found) {
-                    pill::trigger_reset(config, pill);
-                }
-            }
-            Some((once, connection)) = requests.recv() => control::stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
-            _ = terminate.recv() => return Ok(Exit::Done),
-        }
 
         for event in changed {
             is_published = false;
@@ -238,64 +242,4 @@ impl DiskLink {
         self.warned = found.failed.is_some() || found.elapsed >= self.late / 2;
         found.pill
     }
-}
-
-/// The D-Bus object of each peer, by node name.
-type BusObjects = Vec<(String, Heartbeat1)>;
-
-/// Publishes peer state on D-Bus and reconnects whenever the bus goes away.
-async fn publish(mut state: BusObjects, mut updates: Receiver<BusObjects>) {
-    loop {
-        if let Err(error) = publish_once(&mut state, &mut updates).await {
-            tracing::debug!("cannot publish on D-Bus: {error}");
-        }
-        if updates.is_closed() && updates.is_empty() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        while let Ok(newer) = updates.try_recv() {
-            state = newer;
-        }
-    }
-}
-
-async fn publish_once(
-    state: &mut BusObjects,
-    updates: &mut Receiver<BusObjects>,
-) -> zbus::Result<()> {
-    let connection = zbus::Connection::system().await?;
-    for (name, peer) in state.iter() {
-        connection
-            .object_server()
-            .at(heartbeat1::path(name), peer.clone())
-            .await?;
-    }
-
-    let refused = |error: &zbus::Error| {
-        tracing::warn!(
-            "cannot acquire the D-Bus name {} yet: {error}",
-            heartbeat1::NAME
-        )
-    };
-    tokio::spawn(hotspare_bus::own(
-        connection.clone(),
-        heartbeat1::NAME.into(),
-        refused,
-    ));
-
-    while let Some(newer) = updates.recv().await {
-        for (name, peer) in &newer {
-            let interface = connection
-                .object_server()
-                .interface::<_, Heartbeat1>(heartbeat1::path(name))
-                .await?;
-            interface
-                .get_mut()
-                .await
-                .update(peer.clone(), interface.signal_emitter())
-                .await?;
-        }
-        *state = newer;
-    }
-    Ok(())
 }

@@ -5,12 +5,13 @@ pub mod main_loop;
 mod network;
 mod placement;
 mod quorum_disk;
+pub mod reconfigure;
 mod requests;
 mod status;
 mod sweep;
 
-use crate::group::{self, GroupAction, GroupDriver};
-use crate::observers::bus::BusRequest;
+use crate::control::Client;
+use crate::group::{GroupAction, GroupDriver};
 use crate::state_files::state_directory;
 use crate::{history, round_trips};
 use fencing::FenceActions;
@@ -18,29 +19,34 @@ use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
 use hotspare_core::{GroupId, NodeId};
 use hotspare_daemon::datagrams::Port;
+use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{clock, identity};
 use hotspare_ipc::status::voter_problems::VoterProblems;
+use hotspare_os::paths;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, paths};
-use hotspare_wire::{Endpoint, Frame, FrameBody, Key, Service};
+use hotspare_wire::{Endpoint, Frame, FrameBody, HandshakeParameters, Key, Service};
 use placement::Placement;
+use reconfigure::Loaded;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::sync::mpsc::{Sender, channel};
 
 /// The state of the daemon.
 pub struct Daemon {
     config: Config,
     me: Node,
+    machine: MachineCheck,
+    handshake: HandshakeParameters,
     /// Sessions with the arbiters. `peers` uses the same key for the other lease clients.
     voters: Endpoint,
     peers: Endpoint,
     to_voters: Routes,
     to_peers: Routes,
     groups: BTreeMap<GroupId, GroupDriver>,
-    bus: Sender<BusRequest>,
-    published: BTreeMap<GroupId, hotspare_bus::lease1::Lease1>,
+    /// Asks an observer whether a unit of a group's primary role has failed.
+    failure_checks: Sender<GroupId>,
+    bus: hotspare_bus::Publisher<hotspare_bus::lease1::Lease1>,
     fencing: FenceActions,
     placement: Placement,
     history: history::History,
@@ -51,6 +57,8 @@ pub struct Daemon {
     files: crate::directory_watch::DirectoryWatch,
     /// The groups for which this node is a stable primary.
     primary: tokio::sync::watch::Sender<Vec<GroupId>>,
+    /// The caller that has just asked for the active configuration to be loaded.
+    reload_request: Option<Client>,
 }
 
 /// The output of one loop iteration, batched so that frames for one node share a datagram.
@@ -69,52 +77,28 @@ struct Outgoing {
 }
 
 impl Daemon {
-    /// Opens every group of this node. The receiver is for the D-Bus task.
-    pub fn open(config: Config, me: Node, key: &Key) -> Result<(Self, Receiver<BusRequest>)> {
-        let running = group::RunningGroup::find_all(&config);
-        let config = group::deployment::as_deployed(config, &running);
-        let endpoint = |service| identity::endpoint(&config, key, service, config.shortest_step());
-        let voters = endpoint(Service::Vote);
-        let peers = endpoint(Service::Lease);
-
-        let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot id")?;
-        let mut groups = BTreeMap::new();
-        for group in config.groups_of(&me.name) {
-            groups.insert(
-                group.id,
-                GroupDriver::open(&config, &me, group, boot, &running)?,
-            );
-        }
-
-        let machine = hotspare_daemon::machine::MachineCheck::open(&state_directory(), &me);
-        groups
-            .values_mut()
-            .for_each(|run| run.eligibility.set_machine(machine.clone()));
+    /// Opens every group of this node.
+    pub fn open(loaded: Loaded, key: &Key) -> Result<Self> {
+        let Loaded { config, me, .. } = &loaded;
+        let endpoint = |service| identity::endpoint(config, key, service, config.shortest_step());
         let voter = std::path::Path::new(paths::ARBITER_STATE).join(&config.cluster);
-        machine.start(config.runs_voter(&me.name).then_some(voter))?;
-
-        // The gate reads this to identify the active configuration.
-        let digest = format!("{:016x}", config.digest);
-        if let Err(failure) = files::write(format!("{}/digest", paths::RUNTIME), digest, 0o644) {
-            tracing::warn!("{failure}; units may be older than the configuration");
-        }
-
-        let to_voters = Routes::new(&config, &me, Port::Arbiter);
-        let to_peers = Routes::new(&config, &me, Port::Lease);
-        let (bus, requests) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
+        let voter = config.runs_voter(&me.name).then_some(voter);
         let _ = hotspare_ipc::strays::prepare(); // errors are logged on first use
-        let node = Self {
-            fencing: FenceActions::new(&config),
-            placement: Placement::new(&config, &me.name),
-            config,
-            me,
-            voters,
-            peers,
-            to_voters,
-            to_peers,
-            groups,
-            bus,
-            published: BTreeMap::new(),
+
+        let mut node = Self {
+            config: config.clone(),
+            me: me.clone(),
+            machine: MachineCheck::open(&state_directory(), me),
+            handshake: loaded.handshake.clone(),
+            voters: endpoint(Service::Vote),
+            peers: endpoint(Service::Lease),
+            to_voters: Routes::new(config, me, Port::Arbiter),
+            to_peers: Routes::new(config, me, Port::Lease),
+            groups: BTreeMap::new(),
+            failure_checks: channel(1).0,
+            bus: Default::default(),
+            fencing: FenceActions::new(config),
+            placement: Placement::default(),
             history: history::History::open(),
             round_trips: round_trips::RoundTrips::default(),
             recoveries: Default::default(),
@@ -122,8 +106,11 @@ impl Daemon {
             sweeps: Default::default(),
             files: Default::default(),
             primary: Default::default(),
+            reload_request: None,
         };
-        Ok((node, requests))
+        node.adopt(loaded)?;
+        node.machine.clone().start(voter)?;
+        Ok(node)
     }
 
     /// Visits the groups in turn, and passes each the inputs that `update` returns for it.
@@ -183,11 +170,7 @@ impl Daemon {
                 }
                 GroupAction::Fence(target) => self.request_fence(target.node),
                 GroupAction::CheckFailedUnits => {
-                    if self
-                        .bus
-                        .try_send(BusRequest::CheckFailedUnits(group))
-                        .is_err()
-                    {
+                    if self.failure_checks.try_send(group).is_err() {
                         tracing::warn!("cannot check for failed services: the D-Bus queue is full");
                     }
                 }

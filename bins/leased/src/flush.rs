@@ -42,6 +42,10 @@ impl Flushers {
         }
     }
 
+    pub fn reconfigure(&mut self, group: &Group) {
+        self.gives_head_start = Self::new(group, None).gives_head_start;
+    }
+
     pub fn wake_at(&self) -> u64 {
         self.not_before.or(self.reconnected_at).unwrap_or(u64::MAX)
     }

@@ -201,6 +201,31 @@ impl GroupDriver {
         Ok(run)
     }
 
+    /// Follows a configuration that needs no other state machine. Its observers are about to be replaced.
+    pub fn reconfigure(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        group: &Group,
+        running: &[RunningGroup],
+    ) {
+        let epoch = self.lease_term.map(|term| term.value.epoch);
+        if self.config != *group {
+            self.config = group.clone();
+            self.fitness.health_moves = group.health_moves;
+            self.flushers.reconfigure(group);
+            self.outages = reachability::OutageTracker::new(config, group, me);
+            let old = std::mem::replace(&mut self.supervisor, Supervisor::new(group, epoch));
+            self.supervisor.history = old.history;
+        }
+
+        self.coverage.reconfigure(group, running);
+        self.deployment.reconfigure(group);
+        self.strays.defer_additions(group, epoch, running);
+        self.eligibility.set_outdated_units(false);
+        self.read_files();
+    }
+
     pub fn read_files(&mut self) {
         self.markers = gate_files::Markers::read(&self.config.name);
         self.coverage.read_drop_in();

@@ -35,6 +35,7 @@ mod voter_budgets;
 use args::Args;
 use daemon::Daemon;
 use daemon::main_loop::{Shutdown, serve};
+use daemon::reconfigure::Loaded;
 use hotspare_daemon::reload::{block_requests, reexec};
 use hotspare_daemon::{identity, journal, run, say};
 use hotspare_os::prelude::*;
@@ -53,9 +54,9 @@ fn start(args: Args) -> Result<Exit> {
     } else {
         hotspare_daemon::active_config::load
     };
-    let config = load(&args.config)?;
-    let me = identity::this_node(&config, args.node.as_deref())?.clone();
-    let key = identity::load_key(&config, &me)?;
+    let loaded = Loaded::new(load(&args.config)?, args.node.as_deref())?;
+    let Loaded { config, me, .. } = &loaded;
+    let key = identity::load_key(config, me)?;
 
     if args.check {
         say!(
@@ -69,12 +70,12 @@ fn start(args: Args) -> Result<Exit> {
 
     hotspare_daemon::memlock::lock();
     journal::init_nonblocking();
-    let (node, requests) = Daemon::open(config, me, &key)?;
+    let node = Daemon::open(loaded, &key)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context(Exit::OsErr, "cannot start")?;
-    match runtime.block_on(serve(node, &args, requests))? {
+    match runtime.block_on(serve(node, &args))? {
         Shutdown::Exit => Ok(Exit::Done),
         Shutdown::Reexec => Err(reexec()),
     }

@@ -3,6 +3,8 @@
 //! Each observer is an `async fn observe` that takes its groups and sends its findings with [`WatchedGroup::report`].
 //! One that can block runs on its own thread. One that follows systemd waits on a [`subscription::Subscription`], and
 //! [`bus`] starts it again for each connection. Only [`timers`] sends no events: its group reads the result when needed.
+//!
+//! A new configuration replaces all observers. Each reports its first result, which supersedes that of its predecessor.
 
 mod accounts;
 pub mod bus;
@@ -32,10 +34,11 @@ use hotspare_config::Config;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::clock;
 use std::io;
-use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 /// Fires at each whole second of the boot clock, so that all polls share one wake-up.
 static TICK: Notify = Notify::const_new();
@@ -75,27 +78,29 @@ fn spawn_thread(
     name: &str,
     observer: impl Future<Output = Outcome> + Send + 'static,
 ) -> io::Result<JoinHandle<Outcome>> {
-    let runtime = tokio::runtime::Handle::current();
+    let runtime = Handle::current();
     background::spawn(name, move || runtime.block_on(observer))
 }
 
-/// Starts the observers that need no input from the main loop. `config` was loaded from `file`.
-pub fn start(config: &Config, file: &Path, mut groups: Vec<Watched>) -> io::Result<()> {
+/// Starts the tick that the observers poll by.
+pub fn start_clock(runtime: &Handle) -> io::Result<()> {
+    let _context = runtime.enter();
     tokio::spawn(tick(AsyncTimer::new()?));
-    tokio::spawn(carrier::observe(groups.clone()));
+    Ok(())
+}
+
+/// Starts the observers that need no input from the main loop.
+pub fn start(config: &Config, mut groups: Vec<Watched>) -> JoinSet<Outcome> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(carrier::observe(groups.clone()));
 
     // Without shared files, uids do not matter.
     let mut with_storage = groups.clone();
     with_storage.retain(|group| !group.config.storage_units().is_empty());
     groups.retain(|group| !group.config.is_lock());
 
-    tokio::spawn(unit_sources::observe(
-        groups.clone(),
-        file.into(),
-        config.digest,
-        config.settings,
-    ));
-    tokio::spawn(health::observe(groups.clone()));
+    tasks.spawn(unit_sources::observe(groups.clone(), config.digest));
+    tasks.spawn(health::observe(groups.clone()));
     if let Err(error) = spawn_thread(
         "links",
         link_quality::observe(groups, config.voters.clone()),
@@ -107,7 +112,7 @@ pub fn start(config: &Config, file: &Path, mut groups: Vec<Watched>) -> io::Resu
     {
         tracing::warn!("cannot start the thread that compares uids: {error}");
     }
-    Ok(())
+    tasks
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ struct Engine {
     disk: Disk,
     lease_requests: Sender<ControlRequest>,
     /// The status published on D-Bus.
-    publisher: tokio::sync::watch::Sender<hotspare_bus::replicate1::Replicate1>,
+    publisher: hotspare_bus::Publisher<hotspare_bus::replicate1::Replicate1>,
     /// The size announced to clients, in bytes.
     size: Arc<AtomicU64>,
     extents: usize,

@@ -66,7 +66,11 @@ fn execute(args: &Args) -> Result<Exit> {
     | Resize { volume }
     | Stall { volume, .. }
     | Status { volume, .. }) = &args.action;
-    let config = hotspare_daemon::active_config::load(&args.config)?;
+    // A replica is created before the edit that adds it is applied.
+    let config = match args.action {
+        Create { .. } => hotspare_daemon::active_config::load_current(&args.config)?,
+        _ => hotspare_daemon::active_config::load(&args.config)?,
+    };
     let (group, spec) = find_volume(&config, volume)?;
     let me = || identity::this_node(&config, args.node.as_deref());
 

@@ -38,6 +38,20 @@ pub struct Announcer {
     ip: IpAddr,
 }
 
+/// Checks whether another host on the link of `interface` has `ip`.
+#[must_use]
+pub fn is_answered(interface: &str, ip: IpAddr) -> bool {
+    let announcer = crate::interface_index(interface)
+        .ok()
+        .and_then(|index| Announcer::new(index, ip).ok());
+    let answers = |announcer: &Announcer| {
+        let _ = announcer.probe();
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        announcer.read_conflict().is_some()
+    };
+    announcer.is_some_and(|announcer| (0..3).any(|_| answers(&announcer)))
+}
+
 impl Announcer {
     /// Opens a packet socket on the interface; needs CAP_NET_RAW.
     pub fn new(index: u32, ip: IpAddr) -> io::Result<Announcer> {

@@ -15,7 +15,9 @@ mod tickle;
 
 pub use connections::{connections, reset_connections};
 pub use link::Link;
-pub use netlink::{AddressError, Netlink, NetlinkWatch, PreparedRemoval, interface_index};
+pub use netlink::{
+    AddressError, Netlink, NetlinkWatch, PreparedRemoval, interface_index, kernel_name,
+};
 pub use response::ResponseWatch;
 pub use route::Route;
 pub use tickle::tickle;

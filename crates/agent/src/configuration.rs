@@ -2,20 +2,18 @@
 
 use crate::firewall::Firewall;
 use hotspare_checks::{components, programs::broken_checks, secrets};
-use hotspare_cluster::{apply, impact};
+use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::say;
 use hotspare_daemon::{identity, permissions};
-use hotspare_node::control::call;
 use hotspare_node::edit::{self, parse};
 use hotspare_node::revisions::record_active;
-use hotspare_node::{active, file, key};
-use hotspare_os::paths::{CHANGE_LOCK, CONFIG_REPLACED};
+use hotspare_node::{active, file, generations, key};
+use hotspare_os::paths::CONFIG_REPLACED;
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, paths};
 use hotspare_volume_steps::service;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Lists the problems that `text` would have on this node.
@@ -48,6 +46,7 @@ pub fn check(text: &str) -> Result<Vec<String>> {
         components::missing(&config),
         hotspare_checks::notes(&config),
         hotspare_checks::network_errors(&config),
+        machine::run(machine::PUSH, active::last_applied().as_ref(), &config),
     ];
     Ok(lines.concat())
 }
@@ -79,7 +78,7 @@ pub fn configure(before: &str, text: &str) -> Result {
         return Ok(());
     }
 
-    let _lock = lock_configuration()?;
+    let _lock = generations::lock_changes()?;
     let state = record_active()?;
     if !state.runs(before)
         && !state.runs(text)
@@ -103,24 +102,11 @@ pub fn configure(before: &str, text: &str) -> Result {
         } else {
             install(text, false)
         }?;
-        apply::apply(call).map(drop)
+        apply::apply_for_good()
     };
     activate(text)
         .and_then(|()| service::ensure_units_match())
         .inspect_err(|_| drop(activate(before)))
-}
-
-pub fn lock_configuration() -> Result<std::fs::File> {
-    let file = std::fs::File::options()
-        .append(true)
-        .create(true)
-        .mode(0o600)
-        .open(CHANGE_LOCK)
-        .cannot(Exit::CantCreate, "open", CHANGE_LOCK)?;
-
-    file.try_lock()
-        .map_err(|_| Failure::new(Exit::TempFail, hotspare_protocol::transport::LOCK_IS_BUSY))?;
-    Ok(file)
 }
 
 /// Refuses a configuration that would lock this node out because it names another key.

@@ -1,7 +1,6 @@
 //! Gathers the facts about this host.
 
-use hotspare_address::announce::Announcer;
-use hotspare_address::interface_index;
+use hotspare_address::announce::is_answered;
 use hotspare_bus::unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_daemon::{clock, clusters};
@@ -14,7 +13,6 @@ use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{membership, suspension};
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::path::Path;
-use std::time::Duration;
 
 /// Gathers the facts for the cluster in `file`.
 pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) -> Result<Facts> {
@@ -81,19 +79,6 @@ fn is_in_use(ip: IpAddr) -> bool {
         return false;
     };
     own.ip() == ip || is_answered(&interface, ip)
-}
-
-/// Checks whether another host on the link of `interface` has `ip`.
-pub fn is_answered(interface: &str, ip: IpAddr) -> bool {
-    let announcer = interface_index(interface)
-        .ok()
-        .and_then(|index| Announcer::new(index, ip).ok());
-    let answers = |announcer: &Announcer| {
-        let _ = announcer.probe();
-        std::thread::sleep(Duration::from_millis(100));
-        announcer.read_conflict().is_some()
-    };
-    announcer.is_some_and(|announcer| (0..3).any(|_| answers(&announcer)))
 }
 
 fn default_interface(family: &str) -> Option<String> {

@@ -3,6 +3,7 @@
 mod dump;
 mod keywords;
 
+use hotspare_bus::jobs::{self, Job};
 use hotspare_checks::programs::{has_command, script_text};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, files, process, systemctl, wait};
@@ -164,22 +165,22 @@ pub fn retire(unit: &KeepalivedUnit) -> Result {
         );
         atomic_file::create_directory(&drop_in(unit).with_file_name("")).writing(drop_in(unit))?;
         files::write(drop_in(unit), text, 0o644)?;
-        systemctl::daemon_reload()?;
+        jobs::daemon_reload()?;
     }
     if hotspare_bus::unit::is_active(name) {
         // A child would otherwise notice the death of its parent, and remove the addresses.
         systemctl::run("kill --signal=STOP", name)?;
         let _ = systemctl::run("kill --signal=KILL", name);
     }
-    systemctl::run("stop", name)?;
-    let _ = systemctl::run("reset-failed", name);
+    Job::Stop.run(&[name])?;
+    let _ = jobs::reset_failed(name);
     for family in ["ip", "ip6"] {
         let _ = process::run("nft", &["delete", "table", family, &unit.table]); // It drops packets without `accept`.
     }
     if unit.balancer.is_empty() {
         Ok(())
     } else {
-        systemctl::run("start", name)
+        Job::Start.run(&[name])
     }
 }
 
@@ -201,7 +202,7 @@ pub fn install_scripts(units: &BTreeMap<String, String>, held: &[String]) -> Res
             false => files::write(private_script(name), text, 0o700)?,
         }
     }
-    systemctl::daemon_reload()
+    jobs::daemon_reload()
 }
 
 /// Removes the units of the notify scripts with their drop-ins and marks.
@@ -223,5 +224,10 @@ pub fn reinstate(unit: &KeepalivedUnit) -> Result {
     remove_scripts();
     let was_changed = std::fs::remove_file(drop_in(unit)).is_ok();
     systemctl::run("enable", &unit.name)?;
-    systemctl::run(if was_changed { "restart" } else { "start" }, &unit.name)
+    let job = if was_changed {
+        Job::Restart
+    } else {
+        Job::Start
+    };
+    job.run(&[&unit.name])
 }

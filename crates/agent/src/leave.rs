@@ -2,18 +2,19 @@
 
 use crate::ARBITER;
 use crate::firewall::Firewall;
+use hotspare_bus::jobs::{self, Job};
 use hotspare_cluster::retire;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::say;
-use hotspare_daemon::{active_config, identity, permissions};
+use hotspare_daemon::{identity, permissions};
+use hotspare_node::generations::Lock;
 use hotspare_node::revisions::RevisionStore;
 use hotspare_node::{active, node};
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl::run_if_present;
-use hotspare_os::{files, paths, process, systemctl};
+use hotspare_os::{files, paths, process};
 use hotspare_protocol::adoption::SCRIPT_UNITS;
 use hotspare_volume_steps::service;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Leaves the cluster, after handing this node's groups to another node if one is left.
 pub fn leave(keep: &[String]) -> Result {
@@ -39,8 +40,8 @@ pub fn leave(keep: &[String]) -> Result {
 
     let units = kept.iter().flat_map(|group| &group.units);
     for unit in units.filter(|it| !it.starts_with(SCRIPT_UNITS)) {
-        let _ = run_if_present("enable", &[unit]);
-        run_if_present("start", &[unit])?;
+        let _ = jobs::set_enabled(unit, true);
+        Job::Start.run_if_present(unit)?;
     }
     Ok(())
 }
@@ -50,16 +51,13 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result {
     if let Some((config, me)) = node::config_and_name() {
         let groups: Vec<_> = config.groups_of(&me).collect();
         stop_daemons()?;
-        run_if_present(
-            "stop",
-            &[
-                "hotspare-replicate@*.service",
-                "cluster-follow*.service",
-                "hotspare-tunnel@*",
-            ],
-        )?;
+        Job::Stop.run(&[
+            "hotspare-replicate@*.service",
+            "cluster-follow*.service",
+            "hotspare-tunnel@*",
+        ])?;
         for replica in groups.iter().flat_map(|group| &group.replica) {
-            run_if_present("stop", &[&replica.unit])?;
+            Job::Stop.run(&[&replica.unit])?;
         }
         retire::release_mount_points(&groups)?;
         retire::release_units(&groups)?;
@@ -85,14 +83,11 @@ fn stop_daemons() -> Result {
         files::write(paths::CONFIG_BACKUP, active, 0o600)?;
     }
 
-    run_if_present(
-        "stop",
-        &[
-            "hotspare-enter*.service",
-            "cluster-standby*.target",
-            "cluster-primary*.target",
-        ],
-    )?;
+    Job::Stop.run(&[
+        "hotspare-enter*.service",
+        "cluster-standby*.target",
+        "cluster-primary*.target",
+    ])?;
     let mut units = vec![
         "hotspare-leased.service",
         "hotspare-heartbeat.service",
@@ -107,28 +102,24 @@ fn stop_daemons() -> Result {
         ]);
     }
     for unit in units {
-        run_if_present("disable --now", &[unit])?;
+        switch_off(unit)?;
     }
-    run_if_present(
-        "stop",
-        &[
-            "hotspare-quorum-disk@*.service",
-            hotspare_footprint::UNIT,
-            "hotspare-*.path",
-            "cluster-take*.path",
-            "cluster-yield*.path",
-            "cluster-check-[0-9]*.service",
-            "cluster-uplink-[0-9]*.service",
-        ],
-    )?;
+    Job::Stop.run(&[
+        "hotspare-quorum-disk@*.service",
+        hotspare_footprint::UNIT,
+        "hotspare-*.path",
+        "cluster-take*.path",
+        "cluster-yield*.path",
+        "cluster-check-[0-9]*.service",
+        "cluster-uplink-[0-9]*.service",
+    ])?;
     Ok(())
 }
 
 /// Removes the configuration and the state of the cluster.
 fn forget(config: Option<&Config>) -> Result {
-    let mut files = active_config::last_good_paths(Path::new(PATH));
-    files.extend(active::previous_path(Path::new(PATH)));
-    files.extend([PATH, paths::MEMBERS, paths::RECOVERY].map(Into::into));
+    let lock = Lock::acquire()?;
+    let mut files = Vec::from([PATH, paths::MEMBERS, paths::RECOVERY].map(PathBuf::from));
     for group in config.iter().flat_map(|config| &config.groups) {
         files.extend(hotspare_ipc::health::start_check_files(&group.name));
         files.extend(hotspare_footprint::state_files(group));
@@ -151,10 +142,17 @@ fn forget(config: Option<&Config>) -> Result {
             .for_each(|firewall| firewall.close(config));
     }
 
+    lock.clear();
     RevisionStore::system().clear();
-    systemctl::daemon_reload()?;
+    jobs::daemon_reload()?;
     if votes_elsewhere() {
-        run_if_present("restart", &[ARBITER])?;
+        Job::Restart.run_if_present(ARBITER)?;
     }
     Ok(())
+}
+
+/// Stops a unit, also for the next boot.
+pub fn switch_off(unit: &str) -> Result {
+    jobs::set_enabled(unit, false)?;
+    Job::Stop.run(&[unit])
 }

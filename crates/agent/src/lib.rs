@@ -13,9 +13,8 @@ mod quorum_disk;
 mod session;
 
 use crate::firewall::Firewall;
-use configuration::{
-    check, configure, install, lock_configuration, open_ports, predict, with_draft,
-};
+use configuration::{check, configure, install, open_ports, predict, with_draft};
+use hotspare_bus::jobs::{self, Job};
 use hotspare_cluster::{apply, switchover};
 use hotspare_config::PATH;
 use hotspare_daemon::say;
@@ -26,12 +25,11 @@ use hotspare_node::edit::{self, parse};
 use hotspare_node::revisions::{RevisionStore, record_active};
 use hotspare_node::{active, key};
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl::run_if_present;
 use hotspare_os::{files, paths, process, systemctl};
 use hotspare_protocol::recipient::{Machine, Recipient};
 use hotspare_protocol::session::HostAction;
 use hotspare_protocol::session::SessionAction;
-use hotspare_protocol::transport::wait_for_caller;
+use hotspare_protocol::transport::{READY, wait_for_caller, wait_while_caller_is_alive};
 use hotspare_protocol::volume::PROGRESS_END;
 use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_status::timeline;
@@ -156,8 +154,9 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         }
         Read => active::text().into(),
         Lock => {
-            let _lock = lock_configuration()?;
-            wait_for_caller();
+            let _lock = hotspare_node::generations::lock_changes()?;
+            say!("{READY}");
+            wait_while_caller_is_alive();
             NodeReply::Done
         }
         ConfigState => NodeReply::ConfigState(record_active()?),
@@ -167,8 +166,9 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
             RevisionStore::system().record(number, &text).map(done)?
         }
         Install { text, open } => install(&text, open).map(done)?,
-        Apply => apply::apply(call).map(|_| NodeReply::Done)?,
-        Start => apply::with_approval(&hotspare_node::edit::load()?, start).map(done)?,
+        Apply => apply::apply_checked().map(done)?,
+        Progress { settings } => NodeReply::json(&active::progress(settings)),
+        Start => start().map(done)?,
         Leave { keep } => leave::leave(&keep).map(done)?,
 
         Listen { token, tcp_ports } => {
@@ -217,11 +217,13 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
 }
 
 fn start() -> Result {
-    systemctl::daemon_reload()?;
+    apply::activate_for_start(Path::new(PATH))?;
+    jobs::daemon_reload()?;
     if leave::votes_elsewhere() {
-        run_if_present("try-restart", &[ARBITER])?;
+        Job::TryRestart.run_if_present(ARBITER)?;
     }
-    run_if_present("enable --now", &["hotspare.target"])
+    jobs::set_enabled("hotspare.target", true)?;
+    Job::Start.run_if_present("hotspare.target")
 }
 
 fn fence_status(text: &str, name: &str) -> Result<String> {
@@ -268,7 +270,7 @@ fn handle_host(action: HostAction) -> Result {
             keepalived.then(|| unit.unwrap_or_default()).as_ref(),
             &addresses,
         ),
-        HostAction::Enable => run_if_present("enable --no-reload", &["hotspare.target"]),
+        HostAction::Enable => systemctl::run("enable --no-reload", "hotspare.target"),
         HostAction::CheckUnits { units } => service::check_units(&units),
         HostAction::Withdraw {
             database,

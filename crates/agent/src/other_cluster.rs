@@ -4,7 +4,8 @@ use super::configuration::{check_key, open_ports, store};
 use super::session::Handler;
 use crate::ARBITER;
 use crate::firewall::Firewall;
-use hotspare_cluster::apply::{check_voter_list, with_approval};
+use hotspare_bus::jobs::{self, Job};
+use hotspare_cluster::apply::{activate_for_start, check_voter_list};
 use hotspare_config::Config;
 use hotspare_daemon::admission::{self, Facts, Origin};
 use hotspare_daemon::{active_config, clusters, identity};
@@ -14,7 +15,6 @@ use hotspare_node::file::ensure_writable;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl::run_if_present;
 use hotspare_protocol::footprint::FootprintAction;
 use hotspare_protocol::revisions;
 use hotspare_protocol::session::HostAction;
@@ -76,7 +76,7 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
         NodeRequest::Install { text, open } => install(file, &text, open)?,
         NodeRequest::Apply => apply(file)?,
         NodeRequest::Start => {
-            run_if_present("enable", &[ARBITER])?;
+            jobs::set_enabled(ARBITER, true)?;
             apply(file)?;
         }
         NodeRequest::Leave { .. } => leave(file, config)?,
@@ -150,7 +150,8 @@ fn install(file: &Path, text: &str, open: bool) -> Result {
 /// Restarts the arbiter, which keeps the leases of all its clusters.
 fn apply(file: &Path) -> Result {
     let config = hotspare_config::load(file)?;
-    with_approval(&config, || run_if_present("restart", &[ARBITER]))?;
+    activate_for_start(file)?;
+    Job::Restart.run_if_present(ARBITER)?;
 
     match active::voter_status_of(&config.cluster) {
         Some(voter) if voter.config == Some(format!("{:016x}", config.digest)) => {
@@ -181,15 +182,13 @@ fn leave(file: &Path, config: Option<Config>) -> Result {
         .iter()
         .any(|it| it.me.as_ref().is_some_and(|me| it.config.runs_voter(me)))
     {
-        run_if_present("try-restart", &[ARBITER])?;
+        Job::TryRestart.run_if_present(ARBITER)?;
     } else {
-        run_if_present("disable --now", &[ARBITER])?;
+        crate::leave::switch_off(ARBITER)?;
     }
     if remaining.is_empty() {
-        run_if_present(
-            "disable --now",
-            &["hotspare.target", "hotspare-health.service"],
-        )?;
+        crate::leave::switch_off("hotspare.target")?;
+        crate::leave::switch_off("hotspare-health.service")?;
         Firewall::active()
             .iter()
             .for_each(|firewall| firewall.close(&config));

@@ -1,6 +1,6 @@
 //! Finds the cluster software that `setup --adopt` replaces, and checks that none is left.
 
-use crate::{facts, keepalived};
+use crate::keepalived;
 use hotspare_bus::unit::is_active;
 use hotspare_os::prelude::*;
 use hotspare_os::{process, systemctl};
@@ -84,7 +84,7 @@ pub fn check_addresses(addresses: &[AdoptedAddress], wait: Duration) -> Result {
         local_networks().filter(|(_, net)| held.iter().any(|it| it.ip == net.ip()))
     {
         ensure!(
-            !facts::is_answered(&interface, net.ip()),
+            !hotspare_address::announce::is_answered(&interface, net.ip()),
             No,
             "another machine also answers for {}",
             net.ip(),

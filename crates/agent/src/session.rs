@@ -222,7 +222,7 @@ fn hold(id: u64, handler: Handler) -> Result {
     drop(working);
 
     say!("{READY}");
-    crate::caller::wait_while_caller_is_alive();
+    hotspare_protocol::transport::wait_while_caller_is_alive();
     Ok(())
 }
 

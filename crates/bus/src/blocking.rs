@@ -9,11 +9,13 @@ use std::io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotFoun
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
-use zbus::message::Type::{Error as ErrorReply, MethodReturn};
+use zbus::message::Type::{Error as ErrorReply, MethodReturn, Signal};
 use zbus::wire::serialized::{Context, Data};
 use zbus::wire::{BE, LE};
-use zbus::{Error, Message, Result, Type, Variant};
+use zbus::{Error, Message, OwnedObjectPath, Result, Type, Variant};
 
+const PRIVATE_SOCKET: &str = "/run/systemd/private";
+const RE_EXECUTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// systemd does not answer during a reload. `systemctl` waits this long for the handshake.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// How often a query is repeated after systemd has closed the connection, and the delay before each attempt.
@@ -21,7 +23,8 @@ const REPEATS: u32 = 50;
 const REPEAT_DELAY: Duration = Duration::from_millis(100);
 /// The length of a header up to its first field.
 const FIXED_HEADER: usize = 16;
-/// The codes of the header fields that name the error and identify the call.
+/// The codes of the header fields that name the signal or the error, and identify the call.
+const MEMBER: u8 = 3;
 const ERROR_NAME: u8 = 4;
 const REPLY_SERIAL: u8 = 5;
 /// The bus answers with this error when systemd disconnects from it.
@@ -29,7 +32,11 @@ const NO_REPLY: &str = "org.freedesktop.DBus.Error.NoReply";
 
 /// A connection for one series of calls. Do not keep it: systemd queues every signal for its direct clients, and
 /// disconnects them when it is re-executed.
-pub struct Connection(BufReader<UnixStream>);
+pub struct Connection {
+    stream: BufReader<UnixStream>,
+    /// The result of each job that has ended since the connection was opened, by its object path.
+    job_results: BTreeMap<String, String>,
+}
 
 impl Connection {
     /// Makes calls that change nothing, and repeats them if systemd is re-executed meanwhile.
@@ -37,9 +44,47 @@ impl Connection {
         repeat_if_disconnected(|| calls(&mut Self::open()?))
     }
 
+    /// Makes calls that can be repeated, as root. It waits for a systemd that is being re-executed.
+    pub fn command<T>(calls: impl Fn(&mut Self) -> Result<T>) -> Result<T> {
+        let attempt = || {
+            calls(&mut Self::authenticate(UnixStream::connect(
+                PRIVATE_SOCKET,
+            )?)?)
+        };
+        let is_final = |result: &Result<T>| match result {
+            Err(Error::InputOutput(error)) => ![
+                UnexpectedEof,
+                BrokenPipe,
+                ConnectionReset,
+                ConnectionRefused,
+                NotFound,
+            ]
+            .contains(&error.kind()),
+            _ => true,
+        };
+        // The calls themselves may take longer than the timeout.
+        let first = attempt();
+        if is_final(&first) {
+            first
+        } else {
+            hotspare_os::wait::poll(RE_EXECUTION_TIMEOUT, 100, attempt, is_final)
+        }
+    }
+
+    /// Returns the result of a job that this connection has queued. systemd signals it to all of its direct clients.
+    pub fn await_job(&mut self, job: &str) -> Result<String> {
+        self.stream.get_ref().set_read_timeout(None)?;
+        loop {
+            if let Some(result) = self.job_results.get(job) {
+                return Ok(result.clone());
+            }
+            self.receive()?;
+        }
+    }
+
     fn open() -> Result<Self> {
         if hotspare_os::is_root()
-            && let Ok(stream) = UnixStream::connect("/run/systemd/private")
+            && let Ok(stream) = UnixStream::connect(PRIVATE_SOCKET)
         {
             return Self::authenticate(stream);
         }
@@ -68,7 +113,14 @@ impl Connection {
                 return Err(Error::Handshake(format!("unexpected reply {line:?}")));
             }
         }
-        Ok(Self(reader))
+        Ok(Self::new(reader))
+    }
+
+    fn new(stream: BufReader<UnixStream>) -> Self {
+        Self {
+            stream,
+            job_results: BTreeMap::new(),
+        }
     }
 
     /// Calls a method of the object at `path` below systemd's root object.
@@ -88,7 +140,7 @@ impl Connection {
     /// Sends a call and skips all messages up to its reply. An error reply of systemd becomes [`Error::Failure`].
     fn exchange<T: DeserializeOwned + Type>(&mut self, call: &Message) -> Result<T> {
         let serial = Variant::from(call.primary_header().serial_num().get());
-        self.0.get_mut().write_all(call.data())?;
+        self.stream.get_mut().write_all(call.data())?;
 
         let began = Instant::now();
         while began.elapsed() < TIMEOUT {
@@ -116,18 +168,28 @@ impl Connection {
     /// Reads the header and the body of the next message.
     fn receive(&mut self) -> Result<(Data<'static, 'static>, Data<'static, 'static>)> {
         let mut header = vec![0; FIXED_HEADER];
-        self.0.read_exact(&mut header)?;
+        self.stream.read_exact(&mut header)?;
         let endian = if header[0] == b'l' { LE } else { BE };
         let body_length = endian.read_u32(&header[4..]) as usize;
         let fields_length = endian.read_u32(&header[12..]) as usize;
 
         header.resize(FIXED_HEADER + fields_length.next_multiple_of(8), 0);
-        self.0.read_exact(&mut header[FIXED_HEADER..])?;
+        self.stream.read_exact(&mut header[FIXED_HEADER..])?;
         let mut body = vec![0; body_length];
-        self.0.read_exact(&mut body)?;
+        self.stream.read_exact(&mut body)?;
 
         let context = Context::new(endian, 0);
-        Ok((Data::new(header, context), Data::new(body, context)))
+        let (header, body) = (Data::new(header, context), Data::new(body, context));
+        if header[1] == Signal as u8 {
+            let fields = header.slice(FIXED_HEADER - 4..);
+            let (fields, _) = fields.deserialize::<BTreeMap<u8, Variant>>()?;
+            if fields.get(&MEMBER) == Some(&Variant::from("JobRemoved")) {
+                let ((_, job, _, result), _) =
+                    body.deserialize::<(u32, OwnedObjectPath, String, String)>()?;
+                self.job_results.insert(job.to_string(), result);
+            }
+        }
+        Ok((header, body))
     }
 }
 
@@ -218,7 +280,7 @@ mod tests {
         let replies = [encode(3, serial, NO_REPLY), encode(2, serial, "active")];
         theirs.write_all(&replies.concat()).unwrap();
 
-        let mut connection = Connection(BufReader::new(ours));
+        let mut connection = Connection::new(BufReader::new(ours));
         let state = repeat_if_disconnected(|| connection.exchange::<String>(&call));
         assert_eq!(state.unwrap(), "active");
     }

@@ -1,15 +1,10 @@
 //! `org.hotspare.Lease1`: one object per group, read-only.
 
+use crate::publisher::Object;
 use zbus::interface;
 use zbus::object_server::SignalEmitter;
 
 pub const NAME: &str = "org.hotspare.Lease1";
-
-/// The object path of `group`.
-#[must_use]
-pub fn path(group: &str) -> String {
-    format!("/org/hotspare/Lease1/group/{group}")
-}
 
 /// The published state of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,10 +49,12 @@ impl Lease1 {
     }
 }
 
-impl Lease1 {
-    /// Stores `new` and signals the changed properties.
-    pub async fn update(&mut self, new: Lease1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
-        let old = std::mem::replace(self, new);
+impl Object for Lease1 {
+    fn path(group: &str) -> String {
+        format!("/org/hotspare/Lease1/group/{group}")
+    }
+
+    async fn signal(&self, old: &Self, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
         if old.role != self.role {
             self.role_changed(emitter).await?;
         }

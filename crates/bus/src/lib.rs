@@ -5,13 +5,15 @@
 #![forbid(unsafe_code)]
 
 mod blocking;
+pub mod config1;
 pub mod control1;
 pub mod heartbeat1;
+pub mod jobs;
 pub mod lease1;
-mod name;
+mod publisher;
 pub mod replicate1;
 pub mod systemd;
 pub mod unit;
 
-pub use name::own;
+pub use publisher::Publisher;
 pub use unit::Unit;

@@ -1,5 +1,6 @@
 //! `org.hotspare.Replicate1`: one read-only object per volume. Each volume has its own daemon and bus name.
 
+use crate::publisher::Object;
 use zbus::interface;
 use zbus::object_server::SignalEmitter;
 
@@ -13,12 +14,6 @@ pub const NAME: &str = "org.hotspare.Replicate1";
 #[must_use]
 pub fn name(volume: &str) -> String {
     format!("{NAME}.{volume}")
-}
-
-/// The object path of `volume`.
-#[must_use]
-pub fn path(volume: &str) -> String {
-    format!("/org/hotspare/Replicate1/volume/{volume}")
 }
 
 /// A peer replica: node, connected, up to date, out-of-sync bytes, resync rate in bytes per second.
@@ -67,14 +62,12 @@ impl Replicate1 {
     }
 }
 
-impl Replicate1 {
-    /// Stores `new` and signals the changed properties.
-    pub async fn update(
-        &mut self,
-        new: Replicate1,
-        emitter: &SignalEmitter<'_>,
-    ) -> zbus::Result<()> {
-        let old = std::mem::replace(self, new);
+impl Object for Replicate1 {
+    fn path(volume: &str) -> String {
+        format!("/org/hotspare/Replicate1/volume/{volume}")
+    }
+
+    async fn signal(&self, old: &Self, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
         if old.role != self.role {
             self.role_changed(emitter).await?;
         }

@@ -210,15 +210,18 @@ fn with_systemd<T>(calls: impl Fn(&mut Connection) -> zbus::Result<T>) -> Result
     Connection::query(calls).context(Exit::Unavailable, "cannot query systemd")
 }
 
-/// Escapes a name for an object path. As with `systemctl`, a name without a suffix is a service.
-fn object_path(name: &str) -> String {
+/// As with `systemctl`, a name without a suffix is a service.
+pub(crate) fn full_name(name: &str) -> String {
     const TYPES: &str = "automount device mount path scope service slice socket swap target timer";
     let has_type = name
         .rsplit_once('.')
         .is_some_and(|(_, last)| TYPES.split(' ').any(|kind| kind == last));
-    let suffix = if has_type { "" } else { ".service" };
+    format!("{name}{}", if has_type { "" } else { ".service" })
+}
+
+fn object_path(name: &str) -> String {
     let mut path = String::from("/unit/");
-    for byte in name.bytes().chain(suffix.bytes()) {
+    for byte in full_name(name).bytes() {
         if byte.is_ascii_alphanumeric() {
             path.push(byte.into());
         } else {

@@ -1,7 +1,8 @@
 //! Checks the published interfaces against the installed XML files.
 
 use hotspare_bus::{
-    control1::Control1, heartbeat1::Heartbeat1, lease1::Lease1, replicate1::Replicate1,
+    config1::Config1, control1::Control1, heartbeat1::Heartbeat1, lease1::Lease1,
+    replicate1::Replicate1,
 };
 use zbus::object_server::Interface;
 
@@ -38,6 +39,9 @@ fn compare<T: Interface + Default>(file: &str) {
 fn interfaces_are_as_installed() {
     compare::<Lease1>(include_str!(
         "../../../units/dbus-1/interfaces/org.hotspare.Lease1.xml"
+    ));
+    compare::<Config1>(include_str!(
+        "../../../units/dbus-1/interfaces/org.hotspare.Config1.xml"
     ));
     compare::<Control1>(include_str!(
         "../../../units/dbus-1/interfaces/org.hotspare.Control1.xml"

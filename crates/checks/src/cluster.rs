@@ -6,7 +6,7 @@ use hotspare_config::{Config, Node};
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 use hotspare_ipc::{ControlReply, ControlRequest, FenceStatus};
-use hotspare_node::active::{self, drift, running_config};
+use hotspare_node::active::{self, drift, last_applied};
 use hotspare_node::control;
 use hotspare_os::systemctl;
 
@@ -218,7 +218,7 @@ fn disk_problems(config: &Config, own: &ClusterStatus, unreachable: &[&str]) -> 
 
 /// Checks that all nodes run the same configuration.
 pub fn same_config(config: &Config, report: &mut Report) {
-    let running = running_config().filter(|running| running.settings == config.settings);
+    let running = last_applied().filter(|running| running.settings == config.settings);
     let Some((last_seen, other)) = drift(&format!(
         "{:016x}",
         running.as_ref().unwrap_or(config).digest

@@ -1,19 +1,22 @@
-//! Applies a changed configuration on this node without causing a failover.
+//! Activates a configuration on this node, and brings systemd and the daemons to it without causing a failover.
 
-use super::secret;
+use super::{impact, machine, secret};
+use hotspare_bus::jobs::{self, Job};
 use hotspare_bus::unit;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::{Change, Facts, Origin, data, voters};
-use hotspare_daemon::{active_config, disk_socket, identity, permissions};
+use hotspare_daemon::reload::RELOAD;
+use hotspare_daemon::{disk_socket, identity, permissions};
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::volume;
 use hotspare_ipc::status::voter::ClusterStatus;
-use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS, Role};
+use hotspare_ipc::{NodeStatus, OTHER_VOTERS, Role};
 use hotspare_node::active::{last_applied, removed_groups};
+use hotspare_node::generations::{Generation, Lock};
 use hotspare_node::{control, revisions};
 use hotspare_os::paths::{self, REPLICAS_DIR};
 use hotspare_os::prelude::*;
-use hotspare_os::{files, systemctl, wait};
+use hotspare_os::{files, wait};
 use std::path::Path;
 use std::time::Duration;
 
@@ -33,13 +36,8 @@ fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
 }
 
 /// Makes a daemon re-execute itself, and returns whether it then has the new configuration.
-fn reload(unit: &str, has_loaded: impl Fn() -> bool) -> bool {
-    control_unit("kill --signal=HUP --kill-whom=main", unit).is_ok()
-        && wait::until(RELOAD_TIMEOUT, 20, has_loaded)
-}
-
-fn control_unit(verb: &str, unit: &str) -> Result {
-    systemctl::run(verb, unit).with_exit(Exit::Unavailable)
+fn reload_daemon(unit: &str, has_loaded: impl Fn() -> bool) -> bool {
+    jobs::signal(unit, RELOAD as i32).is_ok() && wait::until(RELOAD_TIMEOUT, 20, has_loaded)
 }
 
 /// Makes a running arbiter load `config`, or stops it if this node no longer votes.
@@ -51,18 +49,18 @@ fn apply_to_arbiter(config: &Config, me: &str, digest: &str) -> Result {
             .find(|status| status.cluster == config.cluster)?
             .config
     };
-    let verb = if !config.runs_voter(me) && permissions::other_cluster_files().is_empty() {
-        "stop"
+    let job = if !config.runs_voter(me) && permissions::other_cluster_files().is_empty() {
+        Job::Stop
     } else if !config.runs_voter(me) || loaded().is_none_or(|loaded| loaded == digest) {
-        "try-restart" // There is no new digest that would confirm a reload.
+        Job::TryRestart // There is no new digest that would confirm a reload.
     } else if !secret::has_old_credential(ARBITER)
-        && reload(ARBITER, || loaded().is_some_and(|loaded| loaded == digest))
+        && reload_daemon(ARBITER, || loaded().is_some_and(|loaded| loaded == digest))
     {
-        "start" // It is already running; this saves the configuration as the last good one.
+        Job::Start // It is already running; this starts what it now wants.
     } else {
-        "restart"
+        Job::Restart
     };
-    control_unit(verb, ARBITER)
+    job.run(&[ARBITER])
 }
 
 /// Makes the voters of this node's quorum disks load `config`, and stops those of other disks. A voter that waits for
@@ -75,8 +73,8 @@ fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result {
                 .is_ok_and(|status| status.config.as_deref() == Some(digest))
         };
         if config.quorum_disks_of(me).all(|disk| disk.name != name) {
-            control_unit("stop --no-block", &unit)?;
-        } else if !has_loaded() && !reload(&unit, has_loaded) {
+            Job::Stop.queue(&[&unit])?;
+        } else if !has_loaded() && !reload_daemon(&unit, has_loaded) {
             say_error!(
                 "hotspare: warning: {unit} has not loaded the configuration yet; check its device"
             );
@@ -84,7 +82,7 @@ fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result {
     }
     config
         .quorum_disks_of(me)
-        .try_for_each(|disk| control_unit("start --no-block", &disk.unit()))
+        .try_for_each(|disk| Job::Start.queue(&[&disk.unit()]))
 }
 
 /// Fails if the voter refuses to vote because its registers have another voter list.
@@ -111,25 +109,59 @@ fn check_step(after: &Config, lease: Option<&NodeStatus>) -> Result {
     refusal.map_or(Ok(()), |why| Err(Failure::new(Exit::No, why)))
 }
 
-/// Runs `activate` while the loaders accept `config`, which the caller has checked, and saves it as the last good one.
-pub fn with_approval<T>(config: &Config, activate: impl FnOnce() -> Result<T>) -> Result<T> {
-    active_config::approve(config)?;
-    let result = activate()?;
-    if systemctl::run("start", "hotspare-keep.service").is_ok() {
-        let _ = files::remove(paths::APPROVED);
+/// Reads the file for a submission, and excludes all others.
+fn begin() -> Result<(Lock, Generation)> {
+    hotspare_node::edit::require_root()?;
+    let lock = Lock::acquire()?;
+    let generation = Generation::read(Path::new(PATH))?;
+    if let Some(why) = permissions::unreadable(Path::new(PATH)) {
+        fail!(Config, "{why}; no changes were made");
     }
-    Ok(result)
+    permissions::writable(Path::new(PATH))
+        .iter()
+        .for_each(|why| say_error!("hotspare: {why}"));
+    Ok((lock, generation))
 }
 
-/// Checks and applies the configuration on this node alone.
-pub fn check_and_apply() -> Result<Exit> {
-    super::impact::check(Path::new(PATH), Origin::Apply)?;
-
+/// Checks and applies the file on this node alone. Without `reloads`, the caller reloads systemd and the daemons.
+pub fn check_and_apply(reloads: bool) -> Result<Exit> {
+    let (lock, generation) = begin()?;
     // Record the revisions before and after. A failure to do so must not prevent the change.
     let _ = revisions::record_active();
-    let exit = apply(control::call)?;
+    if reloads {
+        submit(&lock, &generation)?;
+    } else {
+        impact::check(&generation, Origin::Apply)?;
+        lock.activate(Path::new(PATH), &generation)?;
+    }
     let _ = revisions::record_active();
-    Ok(exit)
+    Ok(Exit::Done)
+}
+
+/// Checks `generation` against the cluster's rules and this machine, and applies it.
+pub fn submit(lock: &Lock, generation: &Generation) -> Result {
+    impact::check(generation, Origin::Apply)?;
+    machine::admit(&generation.config, generation.is_generated)?;
+    apply_generation(lock, generation)
+}
+
+/// Applies the file, which the caller has checked on all nodes. It is undone if it breaks a group.
+pub fn apply_checked() -> Result {
+    let (lock, generation) = begin()?;
+    apply_generation(&lock, &generation)
+}
+
+/// Applies the file as an override or as a step of a plan, which only the command itself may undo.
+pub fn apply_for_good() -> Result {
+    let (lock, generation) = begin()?;
+    let result = apply_generation(&lock, &generation);
+    lock.commit().and(result)
+}
+
+/// Activates `file`, which the caller has checked, for daemons that the caller then starts.
+pub fn activate_for_start(file: &Path) -> Result {
+    let lock = Lock::acquire()?;
+    lock.activate(file, &Generation::read(file)?)
 }
 
 /// Regenerates the units, and stops the replicas of removed volumes.
@@ -141,12 +173,12 @@ fn reload_systemd(config: &Config) -> Result {
         say_error!("hotspare: {failure}");
     }
 
-    systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
+    jobs::daemon_reload()?;
     if unit::is_active("hotspare.target") {
-        control_unit("start --no-block", "hotspare.target")?; // This node may need other daemons now.
+        Job::Start.queue(&["hotspare.target"])?; // This node may need other daemons now.
     }
     for name in removed_volumes(config, Path::new(REPLICAS_DIR)) {
-        control_unit("stop", &format!("hotspare-replicate@{name}.service"))?; // A renamed volume reuses the disk.
+        Job::Stop.run(&[&format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
     }
     Ok(())
 }
@@ -163,41 +195,36 @@ fn apply_to_replicas(config: &Config, me: &str) -> Result {
         // A restart only pauses I/O, because the device server keeps requests in flight. A node that is no longer a
         // candidate has no replica.
         let unit = format!("hotspare-replicate@{}.service", volume.name);
-        let verb = if !volume.backings.contains_key(me) {
-            "stop"
+        let job = if !volume.backings.contains_key(me) {
+            Job::Stop
         } else if is_engine_current(config, &volume.name, &unit) {
             continue;
         } else {
-            "try-restart"
+            Job::TryRestart
         };
         if unit::is_loaded(&unit) {
-            control_unit(verb, &unit)?;
+            job.run(&[&unit])?;
         }
     }
     Ok(())
 }
 
-/// Applies the configuration file, which the caller has checked.
-pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<Exit> {
-    let config = hotspare_config::load(Path::new(PATH))?;
-    hotspare_node::edit::require_root()?;
-    if let Some(why) = permissions::unreadable(Path::new(PATH)) {
-        fail!(Config, "{why}; no changes were made");
-    }
-    permissions::writable(Path::new(PATH))
-        .iter()
-        .for_each(|why| say_error!("hotspare: {why}"));
+/// Activates `generation`, and brings systemd and the daemons to it.
+pub fn apply_generation(lock: &Lock, generation: &Generation) -> Result {
+    let config = &generation.config;
+    let running = status_after_switchover(config);
+    check_step(config, running.as_deref())?;
+    lock.activate(Path::new(PATH), generation)?;
+    reload_all(config, running.as_deref())
+}
 
-    let running = status_after_switchover(&config, &call);
-    check_step(&config, running.as_deref())?;
-    with_approval(&config, || activate(&config, running.as_deref(), call))
+/// Brings systemd and the daemons to `config`, which is already active.
+pub fn reload(_lock: &Lock, config: &Config) -> Result {
+    reload_all(config, status_after_switchover(config).as_deref())
 }
 
 /// Returns the lease client's status. If it must reload `config`, waits for a switchover that would delay that.
-fn status_after_switchover(
-    config: &Config,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply>,
-) -> Option<Box<NodeStatus>> {
+fn status_after_switchover(config: &Config) -> Option<Box<NodeStatus>> {
     let digest = format!("{:016x}", config.digest);
     let moving = |status: &Option<Box<NodeStatus>>| {
         let groups = &status.as_ref().filter(|it| it.config != digest)?.groups;
@@ -207,7 +234,7 @@ fn status_after_switchover(
             .map(|it| it.name.clone())
     };
 
-    let status = control::status(&call);
+    let status = control::status(control::call);
     let Some(group) = moving(&status) else {
         return status;
     };
@@ -215,17 +242,13 @@ fn status_after_switchover(
     wait::poll(
         SWITCHOVER_TIMEOUT,
         200,
-        || control::status(&call),
+        || control::status(control::call),
         |status| moving(status).is_none(),
     )
 }
 
 /// Reloads systemd and then each daemon in turn.
-fn activate(
-    config: &Config,
-    running: Option<&NodeStatus>,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply>,
-) -> Result<Exit> {
+fn reload_all(config: &Config, running: Option<&NodeStatus>) -> Result {
     let me = identity::this_node(config, None).map(|me| me.name.clone());
     if let Ok(me) = &me {
         super::retire::record_new_units(config, me)?;
@@ -234,11 +257,12 @@ fn activate(
     let me = me?;
     super::retire::stop_former_units(config, &me)?;
     if unit::is_loaded("hotspare-heartbeat") {
-        control_unit("try-restart", "hotspare-heartbeat.service")?;
+        Job::TryRestart.run(&["hotspare-heartbeat.service"])?;
     }
 
     let digest = format!("{:016x}", config.digest);
-    let has_loaded = || control::status(&call).is_some_and(|status| status.config == digest);
+    let has_loaded =
+        || control::status(control::call).is_some_and(|status| status.config == digest);
     // Without a new digest, nothing would confirm that a reload has read the secret.
     let has_old_secret = |loaded: &str| {
         secret::has_old_credential(LEASED)
@@ -254,12 +278,14 @@ fn activate(
         .filter(|group| !group.is_lock() && is_new(&group.name))
         .map(|group| group.unit_name("hotspare-enter", "service"))
         .collect();
-    systemctl::run_all("stop", &entries).with_exit(Exit::Unavailable)?;
+    Job::Stop.run(&entries)?;
 
-    let is_reloaded =
-        reloadable.is_some_and(|status| status.config == digest || reload(LEASED, has_loaded));
+    let is_reloaded = reloadable.is_some_and(|status| {
+        status.config == digest
+            || control::reconfigure().is_ok() && wait::until(RELOAD_TIMEOUT, 20, has_loaded)
+    });
     if !is_reloaded {
-        control_unit("try-restart", LEASED)?;
+        Job::TryRestart.run(&[LEASED])?;
     }
     // The voters follow at once. After a quorum override, they renew no lease until they have loaded it too.
     apply_to_quorum_disks(config, &me, &digest)?;
@@ -268,21 +294,12 @@ fn activate(
     apply_to_replicas(config, &me)?;
 
     if is_reloaded {
-        control_unit("start", LEASED)?; // This starts the standby targets of new groups.
+        Job::Start.run(&[LEASED])?; // This starts the standby targets of new groups.
     }
-    systemctl::run_all("start", &entries).with_exit(Exit::Unavailable)?;
+    Job::Start.run(&entries)?;
 
     let voter = hotspare_node::active::voter_status();
     voter.iter().try_for_each(check_voter_list)?;
-    // The daemons fall back to the last valid configuration if their sandbox hides the file.
-    let loaded = voter.as_ref().and_then(|status| status.config.as_deref());
-    if loaded.is_some_and(|loaded| loaded != digest) && !config.is_lost(&me) {
-        fail!(
-            Config,
-            "the daemons have not loaded {PATH}",
-            help = "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events"
-        );
-    }
 
     hotspare_node::nftables::repair();
     if hotspare_ui::detail::is_shown() {
@@ -294,5 +311,5 @@ fn activate(
     for line in removed_groups(config) {
         say!("pending: {line}");
     }
-    Ok(Exit::Done)
+    Ok(())
 }

@@ -10,7 +10,7 @@ use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
-use hotspare_remote::{Hosts, NodeRequest, PendingCall, login};
+use hotspare_remote::{Hosts, NodeRequest, login};
 use hotspare_ui::detail;
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
@@ -37,7 +37,8 @@ pub struct Rollout {
     pub unreachable: Vec<String>,
     /// The subject and the text of a note that the nodes store before they change.
     pub note: Option<(String, String)>,
-    locks: Vec<PendingCall>,
+    /// Each function unlocks a node. So does the end of this process, or of its connection.
+    locks: Vec<Box<dyn FnOnce()>>,
     pub hosts: &'static dyn Hosts,
 }
 
@@ -76,7 +77,7 @@ impl Rollout {
                 .and_then(|lock| Ok((lock, hosts.node(name).config_state()?)))
             {
                 Ok((lock, state)) => {
-                    locks.extend(lock);
+                    locks.extend(lock.map(|it| Box::new(it.hold_open()) as Box<dyn FnOnce()>));
                     states.insert(name.clone(), state);
                 }
                 Err(error) if error.unreachable => {
@@ -105,7 +106,7 @@ impl Rollout {
 
     /// Unlocks the nodes, and waits until they are free for the next change.
     pub fn release(&mut self) {
-        self.locks.drain(..).for_each(|lock| drop(lock.finish()));
+        self.locks.drain(..).for_each(|unlock| unlock());
     }
 
     /// Stores or removes the note, if this change has one.
@@ -210,6 +211,11 @@ impl Rollout {
 
     /// Checks `text` on all nodes, shows the changes and applies them.
     pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit> {
+        self.distribute(text, options)?;
+        Ok(self.summarize(options))
+    }
+
+    fn distribute(&self, text: &str, options: RolloutOptions) -> Result {
         let config = parse(text)?;
         let ports = self.check(text, options)?;
         let targets = self.targets(text, options);
@@ -221,7 +227,7 @@ impl Rollout {
             say_error!("hotspare: warning: {name} is unreachable and keeps its old configuration");
         }
         if options.dry_run {
-            return Ok(Exit::Done);
+            return Ok(());
         }
         if !options.yes {
             reveal(&plan);
@@ -239,11 +245,12 @@ impl Rollout {
                     open: ports.has_skipped(name),
                 },
             );
+            let changed = done + usize::from(result.is_ok());
             if let Err(error) = result.and_then(|_| self.hosts.call(name, &NodeRequest::Apply)) {
                 if options.is_step {
                     return Err(error.into());
                 }
-                let rollback = roll_back(self.hosts, &targets[..=done]);
+                let rollback = roll_back(self.hosts, &targets[..changed]);
                 fail!(No, "{name}: {}; {rollback}", error.reason);
             }
             if detail::is_shown() {
@@ -252,12 +259,16 @@ impl Rollout {
         }
 
         self.record(text, options.existing);
-        if options.is_step {
-            return Ok(Exit::Done);
+        Ok(())
+    }
+
+    fn summarize(&self, options: RolloutOptions) -> Exit {
+        if options.is_step || options.dry_run {
+            return Exit::Done;
         }
         if self.unreachable.is_empty() {
             say!("applied on all nodes");
-            return Ok(Exit::Done);
+            return Exit::Done;
         }
 
         let done = self.nodes.len();
@@ -265,7 +276,7 @@ impl Rollout {
         say!(
             "applied on {done} of {all} nodes\nWhen the others are reachable again, run: hotspare config sync"
         );
-        Ok(Exit::TempFail)
+        Exit::TempFail
     }
 
     /// Lists the voters whose absence would stop a service that `config` moves to a new group.
@@ -297,9 +308,14 @@ impl Rollout {
         .collect()
     }
 
-    /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes.
-    pub fn apply_reversibly(&self, text: &str, options: RolloutOptions) -> Result<Exit> {
-        let exit = self.apply(text, options)?;
+    /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes. It waits for the outcome.
+    pub fn apply_reversibly(mut self, text: &str, options: RolloutOptions) -> Result<Exit> {
+        self.distribute(text, options)?;
+        if !options.dry_run {
+            self.release(); // No node undoes a change while it is locked.
+            self.await_outcome(text)?;
+        }
+        let exit = self.summarize(options);
         let changed = self
             .nodes
             .iter()
@@ -479,7 +495,7 @@ fn in_safe_order<'a>(
 }
 
 /// Restores the previous configuration, so that all nodes agree again, and then any edit. Returns a summary.
-fn roll_back(hosts: &'static dyn Hosts, done: &[&(String, ConfigState)]) -> String {
+pub(crate) fn roll_back(hosts: &'static dyn Hosts, done: &[&(String, ConfigState)]) -> String {
     let mut failures = Vec::new();
     for (name, state) in done.iter().filter(|(_, state)| !state.active.is_empty()) {
         let install = |text: &String| {

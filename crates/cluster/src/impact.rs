@@ -1,23 +1,21 @@
 //! Predicts the effect of a configuration on a running node, before `hotspare apply` or a NixOS switch.
 
 use crate::lines::{Line, group_blocks};
+use crate::machine;
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::admission::{self, Facts, Origin, generated};
 use hotspare_daemon::say;
-use hotspare_daemon::{active_config, identity, permissions};
-use hotspare_node::active::{last_applied, running_config, voter_status_of};
+use hotspare_daemon::{identity, permissions};
+use hotspare_node::active::{last_applied, voter_status_of};
+use hotspare_node::generations::Generation;
 use hotspare_node::{active, control, edit};
 use hotspare_os::prelude::*;
 use std::path::Path;
 
-/// Returns whether `file` belongs to a NixOS generation, which is checked before the switch to it.
-fn is_generation(file: &Path) -> bool {
-    file.starts_with("/nix/store")
-}
-
-/// Fails unless this node admits `file`, and its units, ports and directories fit. Returns the effects of applying it.
-pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
-    let after = &hotspare_config::load(file)?;
+/// Fails unless this node admits `generation`, and its units, ports and directories fit. Returns the effects of
+/// applying it.
+pub fn check(generation: &Generation, origin: Origin) -> Result<Vec<String>> {
+    let after = &generation.config;
     hotspare_checks::locations::ensure_safe(after)?;
     let active = last_applied().or_else(hotspare_node::node::config);
     let Some(before) = &active.filter(|it| identity::this_node(it, None).is_ok()) else {
@@ -28,7 +26,7 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
 
     let facts = Facts {
         origin,
-        is_generated: generated::is_generated(file),
+        is_generated: generation.is_generated,
         lease: control::status(control::call).map(|status| *status),
         voter: voter_status_of(&before.cluster),
         ..Facts::stored(Path::new(PATH), before, after)
@@ -38,9 +36,9 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
     }
     admission::check(before, after, &facts)?;
 
-    check_volume_ports(file)?;
-    // A generation also replaces the units, so the loaded ones say nothing about it.
-    if !is_generation(file) {
+    check_volume_ports(generation)?;
+    // NixOS also replaces the units, so the loaded ones say nothing about its file.
+    if !generation.is_generated {
         hotspare_checks::ensure_gateable(after, last_applied().as_ref())?;
     }
 
@@ -57,24 +55,24 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
 ///
 /// Fails with [`Exit::No`] if the change is refused, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
-    let config = hotspare_config::load(file)?;
-    hotspare_checks::locations::ensure_safe(&config)?;
-    if is_generation(file)
-        && let Some(options) = lacks_only_overrides(file, &config)
+    let generation = Generation::read(file)?;
+    hotspare_checks::locations::ensure_safe(&generation.config)?;
+    if generation.is_generated
+        && let Some(options) = lacks_only_overrides(file, &generation.config)
     {
-        // Without an approval, the loaders keep the active configuration.
+        // The switch may proceed, and leaves the active configuration alone.
         say!("pending: {options}");
         return Ok(Exit::Done);
     }
 
-    let effects = check(file, origin).with_exit(Exit::No)?;
+    let effects = check(&generation, origin).with_exit(Exit::No)?;
+    if generation.is_generated {
+        machine::admit(&generation.config, true)?;
+    } else if origin == Origin::Apply {
+        crate::ensure_no_problems(&machine::problems(&generation.config, false))?;
+    }
     if let Some(why) = permissions::unreadable(file).filter(|_| permissions::is_installed(file)) {
         fail!(No, "{why}");
-    }
-
-    // The switch that follows restarts the daemons without another command.
-    if is_generation(file) && hotspare_os::is_root() {
-        active_config::approve(&config)?;
     }
     say!("{}", effects.join("\n"));
     Ok(Exit::Done)
@@ -104,11 +102,11 @@ fn without_overrides(text: &str) -> Result<Config> {
 }
 
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.
-fn check_volume_ports(file: &Path) -> Result {
-    let Some(active) = running_config() else {
+fn check_volume_ports(generation: &Generation) -> Result {
+    let Some(active) = last_applied() else {
         return Ok(());
     };
-    let text = hotspare_config::read_as_standard_kdl(file)?;
+    let text = hotspare_config::standardize(&hotspare_config::decode(&generation.text)).to_string();
     let pinned = hotspare_config::keep_volume_ports(&active, &text);
     if pinned == text {
         return Ok(());

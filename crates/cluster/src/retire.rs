@@ -1,6 +1,7 @@
 //! Keeps a unit that has been gated from starting without a gate, until it is released.
 
 use hotspare_bus::Unit;
+use hotspare_bus::jobs::Job;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::parts::Parts;
 use hotspare_config::{Config, Group, Mount};
@@ -194,13 +195,20 @@ pub fn blocked_at_boot(config: &Config, me: &str) -> Vec<String> {
         .collect()
 }
 
-/// Names the blocked units, and stops them if a group of other nodes may have them.
+/// Names the units that the last change has blocked, and stops all blocked ones if a group of other nodes may have them.
 pub fn stop_former_units(config: &Config, me: &str) -> Result {
     let is_back = |unit: &String| config.groups_of(me).any(|it| it.units.contains(unit));
+    let previous = hotspare_node::generations::Generation::previous();
+    let groups = Vec::from_iter(previous.iter().flat_map(|it| it.config.groups_of(me)));
+    let members = membership::resolve(&LoadedUnits::default(), &groups).into_values();
+    let mut former = Vec::from_iter(members.flat_map(|it| it.into_keys()));
+    former.extend(groups.iter().flat_map(|it| it.units.clone()));
     for unit in blocked_units().filter(|unit| !is_back(unit)) {
-        say!("{}", describe_block(&unit));
+        if former.contains(&unit) {
+            say!("{}", describe_block(&unit));
+        }
         if !former::foreign_groups(config, me).is_empty() && is_running(&unit) {
-            systemctl::run("stop", &unit).with_exit(Exit::Unavailable)?;
+            Job::Stop.run(&[unit])?;
         }
     }
     Ok(())
@@ -215,7 +223,7 @@ pub fn release_mount_points(groups: &[&Group]) -> Result {
         .flat_map(|group| mounts::all(group))
         .map(Mount::unit);
     for unit in mounts.chain(["hotspare-reconcile.*".into()]) {
-        let _ = systemctl::run("stop", &unit);
+        let _ = Job::Stop.run(&[unit]);
     }
     mount_point::release_except(&[])
 }

@@ -17,6 +17,12 @@ pub fn digest(bytes: &[u8]) -> u64 {
     hotspare_core::id::fnv1a(shared.as_bytes())
 }
 
+/// Returns the lines that depend on the services of a NixOS generation.
+pub fn derived_lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.split_inclusive('\n');
+    lines.filter(|line| line.ends_with(DERIVED) || line.contains(NIXOS_TARGET))
+}
+
 /// Hashes the settings of `document`, whose source is `text`. Comments, layout, quoting, units of time and the order of
 /// different keywords do not count. Releases exchange this value, so the encoding must not change.
 pub(crate) fn settings_digest(document: &KdlDocument, text: &str) -> u64 {

@@ -44,7 +44,7 @@ mod syntax;
 mod volumes;
 mod voters;
 
-pub use digest::digest;
+pub use digest::{derived_lines, digest};
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{decode, read};
 pub use hotspare_core::quorum_override::QuorumOverride;
@@ -611,6 +611,17 @@ impl Config {
             .map(|group| group.timetable.step())
             .min()
             .unwrap_or(Duration::from_millis(100))
+    }
+
+    /// Returns the settings of the nodes and the voters alone.
+    #[must_use]
+    pub fn without_groups(&self) -> Config {
+        Config {
+            groups: Vec::new(),
+            digest: 0,
+            settings: 0,
+            ..self.clone()
+        }
     }
 
     /// Ids of the voters.

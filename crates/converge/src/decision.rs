@@ -13,6 +13,10 @@ pub enum Rule {
     AwaitsReadyStandbys,
     KeepsDataOnVolume,
     StandbyFollowsPrimary,
+    FollowsRejection,
+    FollowsAcceptance,
+    CommitsTogether,
+    KeepsMovedData,
 }
 
 #[cfg(test)]
@@ -21,7 +25,7 @@ thread_local! {
 }
 
 impl Rule {
-    fn applies(self) -> bool {
+    pub fn applies(self) -> bool {
         #[cfg(test)]
         return DISABLED.get() != Some(self);
         #[cfg(not(test))]

@@ -1,12 +1,12 @@
 //! The local side of a group's new bind mounts: their data, their users and their import.
 
+use hotspare_cluster::machine;
 use hotspare_config::parts::{Parts, other_state_directory};
 use hotspare_config::{BindMount, Group};
-use hotspare_daemon::{cgroup, say};
+use hotspare_daemon::say;
 use hotspare_os::prelude::*;
-use hotspare_os::{files, mounts, process};
+use hotspare_os::{mounts, process};
 use hotspare_state::Spec;
-use hotspare_units::held_back::has_state_in;
 use hotspare_units::unit_files::UnitFiles;
 use std::path::{Path, PathBuf};
 
@@ -49,22 +49,17 @@ pub fn users(group: &Group, bind: &BindMount, units: &Parts, additions: &Parts) 
     }
     let unit_files = UnitFiles::system();
     services
-        .filter(|unit| has_state_in(&unit_files, unit, bind) || has_open(group, unit, place))
+        .filter(|unit| machine::uses(&unit_files, group, unit, place))
         .collect()
-}
-
-fn has_open(group: &Group, unit: &str, directory: &str) -> bool {
-    let slice = cgroup::slice_directory(&format!("cluster-{}.slice", group.name));
-    cgroup::processes(&slice.join(unit)).into_iter().any(|pid| {
-        let mut links =
-            files::list(format!("/proc/{pid}/fd")).chain([format!("/proc/{pid}/cwd").into()]);
-        links.any(|link| link.read_link().is_ok_and(|it| it.starts_with(directory)))
-    })
 }
 
 /// Returns the bytes that a copy of `directory` takes.
 pub fn usage(directory: &str) -> u64 {
-    let output = process::output("du", &["-sxB1", "--", directory]).unwrap_or_default();
+    count("-B1", directory)
+}
+
+fn count(unit: &str, directory: &str) -> u64 {
+    let output = process::output("du", &["-sx", unit, "--", directory]).unwrap_or_default();
     output
         .split('\t')
         .next()
@@ -81,7 +76,7 @@ pub fn remove_links(source: &str) {
 
 /// Fails if the import of `binds` would, so that no service is stopped in vain.
 pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
-    let mut needed = 0;
+    let (mut needed, mut inodes) = (0, 0);
     for bind in binds {
         let root = &bind.parent.mount_point;
         ensure!(is_mounted(root), No, "{root} is not mounted");
@@ -97,6 +92,16 @@ pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
         hotspare_volume_steps::ensure_free_space(root, needed).map_err(|failure| {
             failure!(No, "cannot import {local}: {failure}; enlarge the volume")
         })?;
+
+        // A file system that allocates its inodes on demand reports none.
+        inodes += count("--inodes", &local);
+        let stats = nix::sys::statvfs::statvfs(root.as_str()).reading(root)?;
+        let free = stats.files_free();
+        ensure!(
+            stats.files() == 0 || inodes <= free,
+            No,
+            "cannot import {local}: {root} needs {inodes} inodes, but only {free} are free; enlarge the volume"
+        );
     }
     Ok(())
 }

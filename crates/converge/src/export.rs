@@ -1,6 +1,7 @@
 //! `hotspare export`: returns the data of the volumes to the primary's local directories, before hotspare is disabled.
 
 use crate::directories;
+use hotspare_bus::jobs::{self, Job};
 use hotspare_config::{Group, Mount};
 use hotspare_daemon::say;
 use hotspare_ipc::deployment::{self, establish};
@@ -8,7 +9,7 @@ use hotspare_ipc::{ControlRequest, mount_point};
 use hotspare_node::units::running_with_dependents;
 use hotspare_node::{control, edit, node};
 use hotspare_os::prelude::*;
-use hotspare_os::{files, process, systemctl, wait};
+use hotspare_os::{files, process, wait};
 use hotspare_ui::prompt::confirm;
 use hotspare_units::names::UnitNames;
 use hotspare_units::{membership, mounts};
@@ -95,7 +96,7 @@ fn export(group: &Group) -> Result {
         .map(|(unit, _)| unit);
     let units = Vec::from_iter(group.units.iter().cloned().chain(members));
     let running = running_with_dependents(&units);
-    systemctl::run_all("stop", &running)?;
+    Job::Stop.run(&running)?;
     let copy = |mount: &Mount| {
         let copy = staging(&mount.mount_point);
         let _ = fs::remove_dir_all(&copy);
@@ -104,7 +105,7 @@ fn export(group: &Group) -> Result {
     };
     places(group)
         .try_for_each(copy)
-        .inspect_err(|_| drop(systemctl::run_all("start", &running)))?;
+        .inspect_err(|_| drop(Job::Start.run(&running)))?;
 
     // The directories leave the volume, so that they are imported again if hotspare stays or returns.
     let binds = Vec::from_iter(
@@ -113,7 +114,7 @@ fn export(group: &Group) -> Result {
             .filter(|bind| places(group).any(|it| *it == bind.mount)),
     );
     for bind in &binds {
-        systemctl::run("stop", &bind.mount.unit())?;
+        Job::Stop.run(&[&bind.mount.unit()])?;
         replace(&bind.mount.mount_point)?;
     }
     if !binds.is_empty() {
@@ -128,14 +129,14 @@ fn export(group: &Group) -> Result {
         directories::remove_links(&bind.source);
     }
 
-    systemctl::run("start", &UnitNames(group).standby())?;
+    Job::Start.run(&[&UnitNames(group).standby()])?;
     for mount in places(group).filter(|mount| binds.iter().all(|it| it.mount != **mount)) {
         replace(&mount.mount_point)?;
     }
     hotspare_state::forget_locations(&Vec::from_iter(
         group.mounts().map(|it| it.mount_point.clone()),
     ))?;
-    systemctl::daemon_reload()
+    jobs::daemon_reload()
 }
 
 /// Puts the copy in the place of the mount point, and keeps what that has hidden.

@@ -1,6 +1,6 @@
 //! Changes what the lease and the gate of a running group cover.
 
-use crate::systemctl;
+use hotspare_bus::jobs;
 use hotspare_config::Group;
 use hotspare_core::resources::{ResourceId, ResourceSet};
 use hotspare_ipc::ControlRequest;
@@ -9,6 +9,7 @@ use hotspare_node::control;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, wait};
 use hotspare_units::names::UnitNames;
+use nix::sys::signal::Signal;
 use std::path::Path;
 use std::time::Duration;
 
@@ -75,10 +76,7 @@ fn set_addresses(group: &Group) -> Result {
 
     files::write(file(&group.name, "addresses"), &text, 0o644)?;
     let reload = || {
-        let _ = systemctl::run(
-            "kill --signal=USR1 --kill-whom=main",
-            &UnitNames(group).gate(),
-        );
+        let _ = jobs::signal(&UnitNames(group).gate(), Signal::SIGUSR1 as i32);
         wait::until(Duration::from_secs(1), 10, is_confirmed)
     };
     ensure!(

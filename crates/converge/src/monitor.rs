@@ -3,17 +3,20 @@
 mod primary;
 mod standby;
 
+use crate::agreement::Stance;
 use crate::decision::{Peer, Situation};
 use crate::packages::{self, PackageWatch};
 use crate::report::{Report, config_digest, hash};
 use crate::step::Plan;
-use crate::trial::Trial;
+use crate::trial::{PROOF_TIME, Trial};
 use crate::volumes::{self, Replica};
-use crate::{Active, directories, is_switching, reload_lease_client};
+use crate::{Active, directories, is_switching};
+use hotspare_bus::jobs::Job;
 use hotspare_config::Group;
-use hotspare_config::parts::Parts;
+use hotspare_config::parts::{PartKind, Parts};
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::say_error;
+use hotspare_daemon::{Priority, journal, message_id, say_error};
+use hotspare_ipc::activation::Progress;
 use hotspare_ipc::deployment::{self, Deployed};
 use hotspare_ipc::gate_files::file;
 use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus, Role};
@@ -25,18 +28,21 @@ use hotspare_state::{Manifest, Spec};
 use hotspare_units::membership;
 use std::collections::BTreeMap;
 use std::process::Child;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// A candidate that has been silent for this long is not merely restarting its daemons.
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The wait after a failure, unless something changes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+/// The wait after a failure that has interrupted the services.
+const UNTIL_NEXT_CHANGE: Duration = Duration::from_secs(u32::MAX as u64);
 /// The interval of the checks while nothing is pending and nothing changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What a round depends on, apart from the other nodes.
 #[derive(PartialEq)]
 struct Inputs {
+    activation: Option<SystemTime>,
     text: String,
     spec: Option<Spec>,
     generated: Option<Deployed>,
@@ -59,12 +65,22 @@ enum Outcome {
     /// Everything is in effect, except for what a notice says.
     Settled(Option<String>),
     Pending(Option<String>),
+    /// Nothing happens here until another node has the configuration.
+    AwaitsNode(String),
+    /// Nothing happens here until the group's primary, or an administrator, goes ahead.
+    Deferred(Option<String>),
+    /// A step has interrupted the services in vain.
+    Broken(String),
     /// Additions do not run, and another deployment alone would not change that.
     Blocked(String),
 }
 
 #[derive(Default)]
 pub struct Monitor {
+    pub progress: Progress,
+    /// How the active configuration has broken the group.
+    pub breakage: Option<String>,
+    pub stance: Option<Stance>,
     report: Report,
     reports: BTreeMap<String, Report>,
     /// When each other candidate's lease client last reported on the group.
@@ -76,8 +92,11 @@ pub struct Monitor {
     notice: Option<Reason>,
     /// The last failure that was logged.
     failure: Option<String>,
-    step: Option<Child>,
+    /// The running step, and the digest of its configuration.
+    step: Option<(Child, u64)>,
     trial: Trial,
+    /// When a new group first had a primary.
+    held_since: Option<Instant>,
     /// No round is due before this time, unless the inputs change.
     rest: Option<(Inputs, Instant)>,
     /// What the lease client treats as held back.
@@ -87,6 +106,7 @@ pub struct Monitor {
 impl Monitor {
     pub fn poll(&mut self, active: Option<&Active>, me: &str, status: &GroupStatus) {
         if status.role == Role::Lock || status.role == Role::Holder {
+            self.progress = Progress::InEffect;
             return;
         }
         for candidate in &status.candidates {
@@ -114,6 +134,7 @@ impl Monitor {
         }
         if let Some(active) = active {
             let inputs = Inputs {
+                activation: active.activation,
                 text: active.text.clone(),
                 spec: spec.clone(),
                 generated: Deployed::generated(&status.name),
@@ -122,6 +143,11 @@ impl Monitor {
             };
             let rests =
                 |(old, until): &(Inputs, Instant)| *old == inputs && Instant::now() < *until;
+            if self.rest.as_ref().is_some_and(|(old, _)| {
+                (old.activation, &old.text) != (inputs.activation, &inputs.text)
+            }) {
+                (self.progress, self.breakage, self.trial) = Default::default();
+            }
             if !self.rest.as_ref().is_some_and(rests) {
                 let interval = self.run_round(active, status, &inputs);
                 self.rest = Some((inputs, Instant::now() + interval));
@@ -130,45 +156,114 @@ impl Monitor {
         self.exchange(status, spec.as_ref());
     }
 
+    /// Returns how far the first start of a new group has come. No running primary could put its units on trial.
+    pub fn first_start(&mut self, status: &GroupStatus, age: Duration) -> Progress {
+        let mut reasons = status
+            .candidates
+            .iter()
+            .flat_map(|it| it.reasons.iter().flatten());
+        if reasons.any(|it| matches!(it.cause, Cause::Backoff | Cause::ServiceFault)) {
+            let name = &status.name;
+            return Progress::Failed(format!("the new group {name} has failed (hotspare status)"));
+        }
+
+        let is_on_trial = match status.holder {
+            Some(_) => self.held_since.get_or_insert_with(Instant::now).elapsed() < PROOF_TIME,
+            None => age < GONE_AFTER && !status.paused,
+        };
+        if is_on_trial {
+            Progress::Applying
+        } else {
+            Progress::InEffect
+        }
+    }
+
     /// Returns the time until the next round.
     fn run_round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Duration {
-        let notice = |text: Option<String>| text.map(|it| Reason::new(Cause::Notice, it));
-        let fault = |text: String| Some(Reason::new(Cause::ServiceFault, text));
-        let (reason, interval) = match self.round(active, status, inputs) {
-            Ok(Outcome::Unchanged) => return Duration::ZERO,
-            Ok(Outcome::Settled(text)) => {
+        let notice = |text: &Option<String>| text.as_ref().map(|it| Reason::new(Cause::Notice, it));
+        let fault = |text: &String| Some(Reason::new(Cause::ServiceFault, text));
+        let outcome = self.round(active, status, inputs);
+        let interval = match &outcome {
+            Ok(Outcome::Settled(_)) => IDLE_INTERVAL,
+            Ok(Outcome::Broken(_)) => UNTIL_NEXT_CHANGE,
+            Ok(_) => Duration::ZERO,
+            Err(_) => RETRY_INTERVAL,
+        };
+
+        (self.notice, self.progress) = match outcome {
+            Ok(Outcome::Unchanged) => return interval,
+            Ok(Outcome::Settled(text) | Outcome::Deferred(text)) => {
                 self.failure = None;
-                (notice(text), IDLE_INTERVAL)
+                (
+                    notice(&text),
+                    text.map_or(Progress::InEffect, Progress::Deferred),
+                )
             }
-            Ok(Outcome::Pending(text)) => (notice(text), Duration::ZERO),
-            Ok(Outcome::Blocked(text)) => (fault(text), Duration::ZERO),
+            Ok(Outcome::Pending(text)) => {
+                let failed = self.trial.describe().filter(|_| self.step.is_none());
+                (
+                    notice(&text),
+                    failed.map_or(Progress::Applying, Progress::Failed),
+                )
+            }
+            Ok(Outcome::AwaitsNode(text)) => {
+                (notice(&Some(text.clone())), Progress::AwaitsNode(text))
+            }
+            Ok(Outcome::Blocked(text)) => (fault(&text), Progress::Failed(text)),
+            Ok(Outcome::Broken(cause)) => {
+                let text =
+                    self.log_failure(status, &cause) + "; to try again, run `hotspare apply`";
+                self.breakage = Some(cause);
+                (fault(&text), Progress::Failed(text))
+            }
             Err(failure) => {
-                let text = format!(
-                    "cannot apply the configuration: {}",
-                    process::one_line(&failure.to_string())
-                );
-                if self.failure.replace(text.clone()).as_ref() != Some(&text) {
-                    say_error!("{}: {text}", status.name);
-                }
-                (fault(text), RETRY_INTERVAL)
+                let text = self.log_failure(status, &failure.to_string());
+                (fault(&text), Progress::Failed(text))
             }
         };
-        self.notice = reason;
         interval
+    }
+
+    /// Describes a failure, and logs it unless it is the last one again.
+    fn log_failure(&mut self, status: &GroupStatus, cause: &str) -> String {
+        let text = format!(
+            "cannot apply the configuration: {}",
+            process::one_line(cause)
+        );
+        if self.failure.replace(text.clone()).as_ref() != Some(&text) {
+            let fields = [("GROUP", status.name.clone()), ("REASON", text.clone())];
+            let message = format!("{}: {text}", status.name);
+            journal::record_now(
+                message_id::CONFIG_REFUSED,
+                Priority::Error,
+                message,
+                &fields,
+            );
+        }
+        text
     }
 
     fn round(&mut self, active: &Active, status: &GroupStatus, inputs: &Inputs) -> Result<Outcome> {
         let name = &status.name;
-        if let Some(step) = &mut self.step {
+        if let Some((step, digest)) = &mut self.step {
             // A re-execution of systemd ends the child, but not the step.
             if matches!(step.try_wait(), Ok(None)) || is_running(&crate::step::unit(name)) {
                 return Ok(Outcome::Unchanged);
             }
+            let is_current = *digest == active.config.digest;
             self.step = None;
             return match Plan::result(name) {
                 // A step ends with the role. The next primary starts with the new configuration.
-                Err(_) if !primary::keeps_role(status) => Ok(Outcome::Pending(None)),
-                result => result.map(|()| Outcome::Pending(None)),
+                Err(failure) if !is_current || !primary::keeps_role(status) => {
+                    say_error!(
+                        "{name}: a change has ended early: {}",
+                        process::one_line(&failure.text)
+                    );
+                    Ok(Outcome::Pending(None))
+                }
+                Err(failure) if failure.was_disruptive => Ok(Outcome::Broken(failure.text)),
+                Err(failure) => Err(Failure::new(Exit::No, failure.text)),
+                Ok(()) => Ok(Outcome::Pending(None)),
             };
         }
         // An earlier instance of this service may have started a step.
@@ -187,7 +282,7 @@ impl Monitor {
                 return self.retire(active, status);
             }
             self.report = Report::default();
-            return reload_lease_client().map(|()| Outcome::Settled(None));
+            return control::reconfigure().map(|()| Outcome::Settled(None));
         };
         let Some(generated) = &inputs.generated else {
             return Ok(Outcome::Unchanged);
@@ -216,17 +311,21 @@ impl Monitor {
             .take()
             .is_some_and(|it| it != deployment::in_effect(group).held_back)
         {
-            reload_lease_client()?;
+            control::reconfigure()?;
         }
         Ok(outcome)
     }
 
-    fn peers(&self, me: &str, status: &GroupStatus) -> Vec<Peer> {
+    pub fn peers(&self, me: &str, status: &GroupStatus) -> Vec<Peer> {
         let others = status.candidates.iter().filter(|it| it.name != me);
         let peer = |name: &String| Peer {
             name: name.clone(),
             report: self.reports.get(name).cloned(),
-            is_gone: self.heard[name].elapsed() >= GONE_AFTER,
+            // The candidates of a lock exchange no reports.
+            is_gone: self
+                .heard
+                .get(name)
+                .is_none_or(|at| at.elapsed() >= GONE_AFTER),
         };
         others.map(|it| peer(&it.name)).collect()
     }
@@ -249,7 +348,7 @@ impl Monitor {
                     .filter(|it| generated.held_back.contains(it)),
             );
         }
-        additions.retain(|part| part.contains(' ') || !known.contains(part));
+        additions.retain(|part| PartKind::of(part) != PartKind::Unit || !known.contains(part));
 
         let mut situation = Situation {
             me: me.clone(),
@@ -308,7 +407,7 @@ impl Monitor {
             let is_served = round.status.holder.as_ref().is_some_and(|it| it != me);
             if is_served && volumes::replica(volume, me) == Replica::Missing {
                 volumes::create(volume, me, false)?;
-                crate::systemctl::run("restart", &volumes::engine(volume))?;
+                Job::Restart.run(&[&volumes::engine(volume)])?;
             }
             volumes::extend(text, volume, me)?;
             has_grown &= volumes::has_grown(volume);
@@ -341,6 +440,7 @@ impl Monitor {
     fn exchange(&mut self, status: &GroupStatus, spec: Option<&Spec>) {
         let name = &status.name;
         let mut report = self.report.clone();
+        report.stance.clone_from(&self.stance);
         let mut behind = None;
         // Nothing on the volume records packages, so they are reported before they can migrate the data.
         let uses_data = match spec {

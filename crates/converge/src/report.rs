@@ -1,5 +1,6 @@
 //! What a candidate tells the others about one group.
 
+use crate::agreement::Stance;
 use hotspare_config::{Config, Group, digest};
 use hotspare_state::Manifest;
 use hotspare_wire::footprint::MESSAGE_MAX;
@@ -22,6 +23,8 @@ pub struct Report {
     pub has_grown: bool,
     /// The versions that have used the primary's data.
     pub manifest: Option<Manifest>,
+    /// Its view of the whole configuration.
+    pub stance: Option<Stance>,
 }
 
 /// How much of the configured storage the primary uses.

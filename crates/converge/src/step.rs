@@ -5,13 +5,16 @@
 
 use crate::transition::Transition;
 use crate::volumes::{self, Replica};
-use crate::{directories, gate, reload_lease_client, systemctl};
+use crate::{directories, gate};
 use hotspare_bus::Unit;
+use hotspare_bus::jobs::{self, Job};
 use hotspare_config::parts::Parts;
 use hotspare_config::{BindMount, Group, Volume, is_own_unit};
-use hotspare_daemon::say;
+use hotspare_daemon::reload::RELOAD;
+use hotspare_daemon::{Priority, journal, message_id};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
+use hotspare_node::control;
 use hotspare_node::units::{is_running, running_with_dependents};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, unit_block, wait};
@@ -34,6 +37,25 @@ pub(crate) struct Plan {
     /// The configuration, and the parts of its group that must still wait.
     pub text: String,
     pub held_back: Parts,
+    /// The change can be undone, so the services that it restarts cause no failover until they have worked again.
+    pub is_reversible: bool,
+}
+
+/// Why a step has failed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StepFailure {
+    pub text: String,
+    /// It has interrupted services, and would do so again.
+    pub was_disruptive: bool,
+}
+
+impl From<Failure> for StepFailure {
+    fn from(failure: Failure) -> Self {
+        StepFailure {
+            text: failure.to_string(),
+            was_disruptive: false,
+        }
+    }
 }
 
 impl Plan {
@@ -41,11 +63,7 @@ impl Plan {
     pub fn start(&self, group: &Group) -> Result<Child> {
         let names = UnitNames(group);
         files::write_json(file(&group.name, "plan"), self, 0o600)?;
-        files::write(
-            file(&group.name, "result"),
-            "the change was interrupted",
-            0o600,
-        )?;
+        files::remove(file(&group.name, "result")).writing(file(&group.name, "result"))?;
         let properties = [
             format!("Slice={}", names.slice()),
             format!("PartOf={}", names.gate()),
@@ -73,11 +91,10 @@ impl Plan {
         .context(Exit::Unavailable, "cannot run systemd-run")
     }
 
-    pub fn result(group: &str) -> Result {
+    pub fn result(group: &str) -> Result<(), StepFailure> {
         let _ = files::remove(file(group, "plan"));
-        let failure = files::read_or_empty(file(group, "result"));
-        ensure!(failure.is_empty(), No, "{failure}");
-        Ok(())
+        files::read_json(file(group, "result"))
+            .unwrap_or_else(|_| Err(failure!(No, "the change was interrupted").into()))
     }
 }
 
@@ -88,9 +105,12 @@ pub(crate) fn unit(group: &str) -> String {
 /// Runs the step. Its unit never fails, because that would fail a NixOS switch.
 pub fn run(group: &str) -> Result<Exit> {
     let plan = files::read_json(file(group, "plan")).reading(file(group, "plan"))?;
-    let result = Step::new(group, plan).and_then(|step| step.run());
-    let failure = result.err().map(|it| it.to_string()).unwrap_or_default();
-    files::write(file(group, "result"), failure, 0o600)?;
+    let result = Step::new(group, plan).map_err(StepFailure::from);
+    files::write_json(
+        file(group, "result"),
+        &result.and_then(|step| step.run()),
+        0o600,
+    )?;
     Ok(Exit::Done)
 }
 
@@ -108,11 +128,11 @@ fn generated(group: &str) -> Result<Deployed> {
 }
 
 fn units_of(parts: &Parts) -> Vec<String> {
-    parts
-        .iter()
-        .filter(|it| !it.contains(' '))
-        .cloned()
-        .collect()
+    hotspare_config::parts::units(parts).cloned().collect()
+}
+
+fn has_failed(unit: &str) -> bool {
+    Unit::read(unit).is_ok_and(|it| it.state() == "failed")
 }
 
 struct Step {
@@ -153,7 +173,7 @@ impl Step {
         self.after.binds().filter(is_new)
     }
 
-    fn run(&self) -> Result {
+    fn run(&self) -> Result<(), StepFailure> {
         let name = &self.after.name;
         let spec = Spec::installed(name);
         let is_on_new_volume =
@@ -187,9 +207,18 @@ impl Step {
         let stopped = self.stop_users()?;
         let result =
             directories::import(&imports, spec.as_ref()).and_then(|()| self.advance(&unused));
-        let restarted = systemctl::run_all("start --no-block", &stopped);
-        result.and(restarted)?;
-        say!("{name}: applied the configuration to the running group");
+        let restarted = Job::Start.queue(&stopped);
+        result.and(restarted).map_err(|failure| StepFailure {
+            was_disruptive: !stopped.is_empty(),
+            ..failure.into()
+        })?;
+        let message = format!("{name}: applied the configuration to the running group");
+        journal::record_now(
+            message_id::CONFIG_APPLIED,
+            Priority::Info,
+            message,
+            &[("GROUP", name.clone())],
+        );
         Ok(())
     }
 
@@ -209,9 +238,29 @@ impl Step {
         if self.transition.restarts_services {
             users.extend(units_of(in_effect));
         }
-        let running = running_with_dependents(&Vec::from_iter(users));
-        systemctl::run_all("stop", &running)?;
+        let mut running = running_with_dependents(&Vec::from_iter(users));
+        Job::Stop.run(&running)?;
+        if self.transition.restarts_services {
+            let broken = self.put_on_trial(&running)?;
+            broken.iter().try_for_each(|it| jobs::reset_failed(it))?;
+            running.extend(broken);
+        }
         Ok(running)
+    }
+
+    /// Begins the trial of the `restarted` units. Returns those that an earlier change has broken, and ends theirs.
+    fn put_on_trial(&self, restarted: &[String]) -> Result<Vec<String>> {
+        let name = &self.after.name;
+        let mut saved = Deployed::saved(name).unwrap_or_else(|| self.loaded.clone());
+        let earlier = std::mem::take(&mut saved.restarted);
+        saved.on_trial = &saved.on_trial - &earlier;
+        if self.plan.is_reversible {
+            let all = &Parts::from_iter(restarted.iter().cloned()) | &earlier;
+            saved.restarted = &(&all & &saved.in_effect) - &saved.on_trial;
+            saved.on_trial.extend(saved.restarted.clone());
+        }
+        files::write_json(file(name, "parts"), &saved, 0o644)?;
+        Ok(earlier.into_iter().filter(|it| has_failed(it)).collect())
     }
 
     fn advance(&self, unused_volumes: &[&Volume]) -> Result {
@@ -237,7 +286,7 @@ impl Step {
             }
             return Err(failure);
         }
-        systemctl::daemon_reload()?;
+        jobs::daemon_reload()?;
         let deployed = generated(name)?;
         gate::update_suspension(&self.after);
 
@@ -251,8 +300,8 @@ impl Step {
         self.start(&deployed, &had_wants, &related("Wants")?)?;
 
         gate::narrow(&self.before, &self.after)?;
-        reload_lease_client()?;
-        systemctl::run("start --no-block", "hotspare-leased.service") // it wants the new checks
+        control::reconfigure()?;
+        Job::Start.queue(&["hotspare-leased.service"]) // it wants the new checks
     }
 
     /// Replaces a file of the lease term, and keeps the permissions that the gate has chosen.
@@ -284,7 +333,7 @@ impl Step {
     /// Tells the lease client of the new volumes, which it must know before they are promoted.
     fn announce_volumes(&self, unused: &[&Volume]) -> Result {
         if self.new_volumes().next().is_some() {
-            reload_lease_client()?;
+            control::reconfigure()?;
         }
         match unused.first() {
             Some(volume) if self.before.has_data() => {
@@ -308,18 +357,21 @@ impl Step {
             .chain(&transition.stops)
             .filter(|unit| is_running(unit));
         let stops = BTreeSet::from_iter(stops.map(String::as_str));
-        // systemd forgets a unit without a file as soon as it has stopped with another one.
-        if !stops.is_empty() {
-            systemctl::run_if_present("stop", &Vec::from_iter(stops))?;
-        }
+        Job::Stop.run(&Vec::from_iter(stops))?;
+
+        let mut failed = leaving
+            .iter()
+            .chain(&transition.stops)
+            .filter(|it| has_failed(it));
+        failed.try_for_each(|it| jobs::reset_failed(it))?;
 
         // `vip-claim` does not handle this signal, so it leaves the addresses to the process that replaces it.
         for unit in &transition.renumbered {
-            systemctl::run("kill --signal=HUP --kill-whom=main", unit)?;
+            jobs::signal(unit, RELOAD as i32)?;
         }
         let addresses = (0..self.after.addresses.len()).map(|n| UnitNames(&self.after).address(n));
         if !transition.renumbered.is_empty() {
-            systemctl::run_all("start --no-block", &Vec::from_iter(addresses))?;
+            Job::Start.queue(&Vec::from_iter(addresses))?;
         }
 
         for mount in &transition.unmounts {
@@ -329,7 +381,7 @@ impl Step {
                 .mounts()
                 .any(|it| it.mount_point == mount.mount_point)
             {
-                systemctl::run("stop", &mount.unit())?;
+                Job::Stop.run(&[&mount.unit()])?;
             } else if directories::is_mounted(&mount.mount_point) {
                 process::run("umount", &["--lazy", &mount.mount_point])?;
             }
@@ -343,13 +395,10 @@ impl Step {
         if is_same && self.transition.unmounts.is_empty() {
             return Ok(());
         }
-        systemctl::run_all(
-            "start",
-            &Vec::from_iter(self.new_volumes().map(volumes::engine)),
-        )?;
-        systemctl::run_all("start", &self.after.storage_units())?;
+        Job::Start.run(&Vec::from_iter(self.new_volumes().map(volumes::engine)))?;
+        Job::Start.run(&self.after.storage_units())?;
         if self.after.mounts().next().is_some() {
-            systemctl::run("restart", &names.tmpfiles())?;
+            Job::Restart.run(&[&names.tmpfiles()])?;
         }
         Ok(())
     }
@@ -380,6 +429,6 @@ impl Step {
                 units.insert(unit);
             }
         }
-        systemctl::run_all("start --no-block", &Vec::from_iter(units))
+        Job::Start.queue(&Vec::from_iter(units))
     }
 }

@@ -1,8 +1,8 @@
 //! Creates and enlarges this node's replicas of the volumes that have a `create` line.
 
 use hotspare_backing::offline;
-use hotspare_config::{Group, Volume};
-use hotspare_daemon::say;
+use hotspare_config::{Group, PATH, Volume};
+use hotspare_daemon::{active_config, say};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_node::control;
 use hotspare_os::prelude::*;
@@ -134,9 +134,16 @@ pub fn create(volume: &Volume, me: &str, is_first: bool) -> Result {
 }
 
 fn run_create(volume: &Volume, flags: &[&str]) -> Result {
-    let output = cmd!("hotspare-replicate", "create", &volume.name)
-        .args(flags)
-        .read()?;
+    let active = active_config::submitted(PATH.as_ref()).unwrap_or(PATH.as_ref());
+    let output = cmd!(
+        "hotspare-replicate",
+        "--config",
+        active,
+        "create",
+        &volume.name
+    )
+    .args(flags)
+    .read()?;
     say!("{}", output.lines().next().unwrap_or_default());
     Ok(())
 }

@@ -75,7 +75,7 @@ pub const BACKOFF_MIN: Duration = Duration::from_secs(60);
 pub const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 /// The group settings that the state machine needs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct LeaseConfig {
     pub me: NodeId,
     /// In order of preference.

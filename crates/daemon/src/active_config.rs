@@ -1,12 +1,16 @@
-//! Selects the active configuration: the file itself or, if it is unusable or refused, its last good copy.
+//! Finds the active configuration.
+//!
+//! A submission stores the text in [`ACTIVE`], and programs load only that, so an edit of the file has no effect by
+//! itself. Until the first submission of a boot, they load what that one will choose: the [`candidate`].
 
 use crate::admission::generated::is_generated;
 use crate::admission::{self, Facts};
 use crate::journal::{self, Priority};
 use crate::message_id;
 use hotspare_config::{Config, LoadError};
+use hotspare_ipc::activation::Rejection;
 use hotspare_os::files;
-use hotspare_os::paths::{APPROVED, LAST_GOOD, RUNTIME};
+use hotspare_os::paths::{ACTIVE, LAST_GOOD, PREVIOUS, RUNTIME};
 use hotspare_os::{ensure, fail};
 use std::path::{Path, PathBuf};
 
@@ -42,10 +46,40 @@ pub fn last_good_paths(file: &Path) -> Vec<PathBuf> {
     places
 }
 
-/// Loads `file` with `read`, falling back to its last good copy if it is invalid or refused.
+/// Returns the file with the text that was last submitted for `file` in this boot. Deleting the last good copies
+/// withdraws it.
+#[must_use]
+pub fn submitted(file: &Path) -> Option<&'static Path> {
+    let active = Path::new(ACTIVE);
+    let is_saved = || last_good_paths(file).iter().any(|copy| copy.exists());
+    (file == Path::new(hotspare_config::PATH) && active.exists() && is_saved()).then_some(active)
+}
+
+/// Returns the copies of the text that was last admitted for `file`, in search order.
+pub fn copies(file: &Path) -> impl Iterator<Item = PathBuf> {
+    let active = submitted(file).map(PathBuf::from);
+    active.into_iter().chain(last_good_paths(file))
+}
+
+/// Loads the active configuration of `file` with `read`.
+pub fn find<E: std::fmt::Display>(
+    file: &Path,
+    mut read: impl FnMut(&Path) -> Result<Config, E>,
+) -> Result<ActiveConfig, E> {
+    match submitted(file).map(|path| (path, read(path))) {
+        Some((path, Ok(config))) => Ok(ActiveConfig {
+            config,
+            file: path.into(),
+            refused: None,
+        }),
+        _ => candidate(file, read),
+    }
+}
+
+/// Loads `file` with `read` as a boot would, which keeps the last admitted text if `file` is invalid or refused.
 ///
 /// Returns the error of `file` if no copy is usable either.
-pub fn find<E: std::fmt::Display>(
+pub fn candidate<E: std::fmt::Display>(
     file: &Path,
     mut read: impl FnMut(&Path) -> Result<Config, E>,
 ) -> Result<ActiveConfig, E> {
@@ -54,22 +88,18 @@ pub fn find<E: std::fmt::Display>(
         file: file.into(),
         refused: None,
     };
-    let copies = last_good_paths(file);
     let loaded = read(file);
-    if loaded.as_ref().is_ok_and(|it| is_admitted(it, &copies)) {
+    if loaded.as_ref().is_ok_and(|it| is_admitted(it, file)) {
         return loaded.map(admitted);
     }
 
-    let Some((config, copy)) = copies
-        .into_iter()
-        .find_map(|copy| Some((read(&copy).ok()?, copy)))
-    else {
+    let Some((config, copy)) = copies(file).find_map(|copy| Some((read(&copy).ok()?, copy))) else {
         return loaded.map(admitted);
     };
     let why = match loaded {
-        Ok(new) => match admission::check(&config, &new, &loader_facts(file, &config, &new)) {
-            Ok(()) => return Ok(admitted(new)),
-            Err(refusal) => truncate_error(&refusal),
+        Ok(new) => match refusal(file, &config, &new) {
+            None => return Ok(admitted(new)),
+            Some(why) => why,
         },
         Err(error) => truncate_error(&error),
     };
@@ -80,10 +110,18 @@ pub fn find<E: std::fmt::Display>(
     })
 }
 
-fn is_admitted(config: &Config, copies: &[PathBuf]) -> bool {
-    let saved = copies.iter().find_map(|it| hotspare_config::read(it).ok());
+fn is_admitted(config: &Config, file: &Path) -> bool {
+    let saved = copies(file).find_map(|it| hotspare_config::read(&it).ok());
     saved.is_some_and(|text| hotspare_config::digest(&text) == config.digest)
-        || files::value(APPROVED) == Some(config.digest)
+}
+
+fn refusal(file: &Path, before: &Config, after: &Config) -> Option<String> {
+    let applies = |it: &Rejection| it.settings == after.settings && it.settings != before.settings;
+    if let Some(rejection) = Rejection::stored().filter(applies) {
+        return Some(format!("{rejection}; to try it again, push or deploy it"));
+    }
+    let result = admission::check(before, after, &loader_facts(file, before, after));
+    result.err().map(|refusal| truncate_error(&refusal))
 }
 
 /// Ignores the node's state once the lease client has loaded `after`, because it may already result from the change.
@@ -99,14 +137,9 @@ fn loader_facts(file: &Path, before: &Config, after: &Config) -> Facts {
     }
 }
 
-/// Tells the loaders that a command has checked `config`. This bridges the time until it is the last good copy.
-pub fn approve(config: &Config) -> hotspare_os::Result {
-    files::write(APPROVED, config.digest.to_string(), 0o644)
-}
-
 /// Loads `file` itself, and fails if it is invalid or refused.
 pub fn load_admitted(file: &Path) -> hotspare_os::Result<Config> {
-    let found = find(file, hotspare_config::load)?;
+    let found = candidate(file, hotspare_config::load)?;
     if let Some(why) = found.refused {
         ensure!(
             !is_generated(file),
@@ -128,7 +161,7 @@ pub fn load_admitted(file: &Path) -> hotspare_os::Result<Config> {
 /// Like [`load_admitted`], but passes over a generated file, which an operator cannot restore.
 pub fn load_current(file: &Path) -> hotspare_os::Result<Config> {
     if is_generated(file) {
-        return Ok(find(file, hotspare_config::load)?.config);
+        return Ok(candidate(file, hotspare_config::load)?.config);
     }
     load_admitted(file)
 }
@@ -147,19 +180,19 @@ pub fn load(file: &Path) -> Result<Config, LoadError> {
     Ok(found.config)
 }
 
-/// Returns the configuration text that has the lease client's `digest`, from `file` or a last good copy. Falls back to
-/// `file` if none matches.
+/// Returns the text that has a running daemon's `digest`, or else the submitted text or that of `file`.
 pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
-    let now = hotspare_config::read(file);
-    let has = |text: &Vec<u8>| digest.is_some_and(|digest| digest == digest_of(text));
-    if now.as_ref().is_ok_and(has) {
-        return now;
-    }
-    last_good_paths(file)
-        .iter()
-        .filter_map(|kept| hotspare_config::read(kept).ok())
-        .find(has)
-        .map_or(now, Ok)
+    let active = submitted(file);
+    let generations = active
+        .into_iter()
+        .chain(active.map(|_| Path::new(PREVIOUS)));
+    let places = generations.chain([file]).map(PathBuf::from);
+    let mut texts = places
+        .chain(last_good_paths(file))
+        .filter_map(|place| hotspare_config::read(&place).ok());
+    digest
+        .and_then(|digest| texts.find(|text| digest_of(text) == digest))
+        .map_or_else(|| hotspare_config::read(active.unwrap_or(file)), Ok)
 }
 
 /// Returns the digest of `text` in the lease client's format.

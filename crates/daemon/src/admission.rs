@@ -96,5 +96,5 @@ pub fn check(before: &Config, after: &Config, facts: &Facts) -> Result {
 
 /// Explains that a loader lacks the facts to admit `what`.
 fn needs_command(what: &str) -> String {
-    format!("{what} needs checks that a restart cannot make\nRun: hotspare apply")
+    format!("{what} needs checks that a boot cannot make\nRun: hotspare apply")
 }

@@ -3,7 +3,7 @@
 //! Generate new IDs with `systemd-id128 new`. Never change or reuse one.
 
 /// Ids and their names, for the test that compares them with the catalog.
-pub const ALL: [(&str, &str); 72] = [
+pub const ALL: [(&str, &str); 74] = [
     ("BID_STARTED", BID_STARTED),
     ("BID_LOST", BID_LOST),
     ("HOLDER_NOT_RENEWING", HOLDER_NOT_RENEWING),
@@ -51,6 +51,8 @@ pub const ALL: [(&str, &str); 72] = [
     ("PEER_LATE", PEER_LATE),
     ("PEER_DEAD", PEER_DEAD),
     ("CONFIG_REFUSED", CONFIG_REFUSED),
+    ("CONFIG_APPLIED", CONFIG_APPLIED),
+    ("CONFIG_UNDONE", CONFIG_UNDONE),
     ("ARBITER_READY", ARBITER_READY),
     ("ARBITER_REGISTER", ARBITER_REGISTER),
     ("ARBITER_JOINED", ARBITER_JOINED),
@@ -125,6 +127,8 @@ pub const PEER_ALIVE: &str = "b0fc628c7726073ec1712c76d11cc79c";
 pub const PEER_LATE: &str = "c886ad88ee99d3e9888d33e2efe4d351";
 pub const PEER_DEAD: &str = "627dce1580ad46eb5938f5bb6d11dae6";
 pub const CONFIG_REFUSED: &str = "bf0a1bb2c81f1d5d60bd954c5098b4ce";
+pub const CONFIG_APPLIED: &str = "6f0d3c1be2a74c5d9b84e7a1c03f52d8";
+pub const CONFIG_UNDONE: &str = "c47a92e05b1d4e3f8a6c20d9f7b3e514";
 pub const ARBITER_READY: &str = "a9f231b448aaeb51d17e8e9910946ab5";
 pub const ARBITER_REGISTER: &str = "3daf6e340ebce2ba859961111271a64f";
 pub const ARBITER_JOINED: &str = "67dadbe21ea342f7b5f63de289087d9e";

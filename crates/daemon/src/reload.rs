@@ -61,13 +61,20 @@ impl Requests {
     }
 }
 
-/// Returns whether the loaded key is still that of this node in the configuration `file`. A changed key needs a
-/// restart, because systemd loads the credential.
+/// Returns whether the loaded key is still that of this node in the active configuration of `file`. A changed
+/// key needs a restart, because systemd loads the credential.
 ///
-/// Fails if the file is invalid, is refused or does not name this node.
+/// Fails if there is no valid configuration, or it does not name this node.
 pub fn keeps_key(file: &Path, node: Option<&str>) -> Result<bool> {
-    let config = active_config::load_current(file)?;
+    let config = active_config::load(file)?;
     Ok(identity::load_key(&config, identity::this_node(&config, node)?).is_ok())
+}
+
+/// Returns whether the command line now leads to another program than the running one.
+#[must_use]
+pub fn has_new_program() -> bool {
+    let named = std::env::args_os().next().unwrap_or_default();
+    std::fs::canonicalize(named).ok() != std::env::current_exe().ok()
 }
 
 /// Re-executes the daemon. Returns only on failure, after which systemd restarts it.

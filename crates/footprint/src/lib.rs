@@ -20,6 +20,7 @@ pub mod versions;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use copy::history::History;
 use copy::sandbox::{self, Check, Lock};
+use hotspare_bus::jobs::Job;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
 use hotspare_ipc::health::start_findings;
@@ -28,7 +29,6 @@ use hotspare_node::{node, units};
 use hotspare_os::files::{if_exists, read_json, write_json};
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
-use hotspare_os::systemctl;
 use hotspare_protocol::footprint::{Accepted, Agreed, FootprintAction, Replacement};
 use hotspare_volume_steps::new_accounts;
 use hotspare_volume_steps::scope::LocalScope;
@@ -131,7 +131,7 @@ fn run(
         FootprintAction::Pair { key, agreed } => json!(pair(group, key, agreed)?),
         FootprintAction::CheckStart => {
             let before = start_findings(&group.name);
-            systemctl::run("restart", START_CHECK)?;
+            Job::Restart.run(&[START_CHECK])?;
             if !before.is_empty() || !start_findings(&group.name).is_empty() {
                 std::thread::sleep(REPORT_TIME);
             }

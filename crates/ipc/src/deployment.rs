@@ -2,7 +2,7 @@
 
 use crate::gate_files::{GENERATED, file};
 use hotspare_config::Group;
-use hotspare_config::parts::Parts;
+use hotspare_config::parts::{PartKind, Parts};
 use hotspare_os::{files, paths, prelude::*};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -15,6 +15,9 @@ pub struct Deployed {
     /// The units and probes that have been added in this lease term, and have not worked yet.
     #[serde(default)]
     pub on_trial: Parts,
+    /// The units on trial that had worked until a change restarted them. If they fail, the change is undone.
+    #[serde(default)]
+    pub restarted: Parts,
 }
 
 impl Deployed {
@@ -22,11 +25,11 @@ impl Deployed {
     #[must_use]
     pub fn with_parts(&self, in_effect: Parts) -> Deployed {
         let mut added = &in_effect - &self.in_effect;
-        added.retain(|part| part.starts_with("probe ") || !part.contains(' '));
+        added.retain(|part| PartKind::of(part) != PartKind::Resource);
         Deployed {
             on_trial: &(&added | &self.on_trial) & &in_effect,
             in_effect,
-            held_back: self.held_back.clone(),
+            ..self.clone()
         }
     }
 

@@ -3,6 +3,7 @@
 //!
 //! Every user may query the status. Other requests need root, which is checked with peer credentials.
 
+pub mod activation;
 pub mod calls;
 mod client;
 pub mod data_change;
@@ -270,6 +271,8 @@ pub enum ControlRequest {
     Out {
         on: bool,
     },
+    /// Loads the active configuration. If that needs a new instance, the reply precedes it.
+    Reconfigure,
     /// Streams events, one per line, until the client disconnects.
     Listen,
 }

@@ -141,6 +141,7 @@ fn request_format() {
             ControlRequest::Out { on: true },
         ),
         (r#"{"op":"listen"}"#, ControlRequest::Listen),
+        (r#"{"op":"reconfigure"}"#, ControlRequest::Reconfigure),
     ] {
         pinned(text, &ask);
     }

@@ -3,65 +3,57 @@
 use hotspare_config::{Config, Group, PATH, decode};
 use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::{active_config, permissions};
-use hotspare_ipc::NodeStatus;
+use hotspare_ipc::activation::{Progress, Published, Rejection};
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_os::paths::GATES;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-/// Returns the configuration that the daemons run with. The file may have been edited since.
-pub fn running_config() -> Option<Config> {
-    let text = active_config::text(Path::new(PATH), Some(&digest()?)).ok()?;
-    Config::parse(PATH, &decode(&text)).ok()
+/// Returns the configuration with the `digest` of a running daemon, which may not have followed a change yet.
+pub fn loaded_config(digest: &str) -> Option<Config> {
+    let text = active_config::text(Path::new(PATH), Some(digest)).ok()?;
+    let config = hotspare_config::load_from(Path::new(PATH), &text).ok()?;
+    (format!("{:016x}", config.digest) == digest).then_some(config)
 }
 
-/// Returns the path of the copy that the last good copy of `file` has replaced. The start of any daemon saves a changed
-/// file, so the others may still run with this one.
-pub fn previous_path(file: &Path) -> Option<PathBuf> {
-    active_config::last_good_paths(file)
-        .first()
-        .map(|copy| copy.with_added_extension("old"))
-}
-
-/// Returns `current` or a saved copy of `file`, whichever has the `digest` of a running daemon.
-pub fn applied_config(file: &Path, current: &Config, digest: &str) -> Option<Config> {
-    let is_applied = |config: &Config| format!("{:016x}", config.digest) == digest;
-    if is_applied(current) {
-        return Some(current.clone());
-    }
-    let copies = active_config::last_good_paths(file)
-        .into_iter()
-        .chain(previous_path(file));
-    copies
-        .filter_map(|copy| hotspare_config::load(&copy).ok())
-        .find(is_applied)
-}
-
-/// Returns whether `config` has the same settings as the configuration with the `digest` of a running daemon.
-pub fn is_applied(config: &Config, digest: &str) -> bool {
-    applied_config(Path::new(PATH), config, digest)
-        .is_some_and(|applied| applied.settings == config.settings)
-}
-
-/// Returns the configuration that a changed file would replace, also on a node where hotspare-leased does not run.
+/// Returns the configuration that a changed file would replace. A new node has none.
 pub fn last_applied() -> Option<Config> {
-    let copies = active_config::last_good_paths(Path::new(PATH));
-    let is_loaded = |it: &Config| digest() == Some(format!("{:016x}", it.digest));
-    running_config().filter(is_loaded).or_else(|| {
-        copies
-            .iter()
-            .find_map(|copy| hotspare_config::load(copy).ok())
-    })
+    active_config::copies(Path::new(PATH)).find_map(|copy| hotspare_config::load(&copy).ok())
 }
 
-/// Returns the text of the active configuration, also on a witness. It is empty on a new node.
+/// Returns the text of the active configuration. It is empty on a new node.
 pub fn text() -> String {
-    let digest = digest().or_else(|| voter_status()?.config);
-    // Without a running daemon, an invalid file is not active either.
-    let loadable = || super::node::config().filter(|_| Path::new(PATH).exists());
-    let digest = digest.or_else(|| loadable().map(|config| format!("{:016x}", config.digest)));
-    decode(&active_config::text(Path::new(PATH), digest.as_deref()).unwrap_or_default())
+    let found = active_config::find(Path::new(PATH), hotspare_config::load).ok();
+    let text = found.and_then(|it| hotspare_config::read(&it.file).ok());
+    decode(&text.unwrap_or_default())
+}
+
+/// Returns how far the configuration with these `settings` has come, unless no group of this node follows it.
+pub fn progress(settings: u64) -> Option<Progress> {
+    let (config, me) = super::node::config_and_name()?;
+    let has_groups = config.groups_of(&me).any(|it| !it.is_lock());
+    let units = ["hotspare-converge.service", "hotspare-leased.service"];
+    let follows = has_groups
+        && units.into_iter().all(super::units::is_running)
+        && !super::node::is_exported();
+    let published =
+        Published::read().filter(|it| it.activation == super::generations::last_activation());
+    let progress = follows.then(|| published.unwrap_or_default().progress);
+    if config.settings == settings {
+        return progress;
+    }
+
+    // An undo is complete when the previous configuration is in effect again.
+    Some(
+        match Rejection::stored().filter(|it| it.settings == settings) {
+            Some(_) if matches!(progress, Some(Progress::Applying | Progress::AwaitsNode(_))) => {
+                Progress::Applying
+            }
+            Some(rejection) => Progress::Undone(rejection),
+            None => Progress::Failed("another change has replaced it".into()),
+        },
+    )
 }
 
 /// Returns the text of the configuration file, which need not be valid or applied.
@@ -145,10 +137,11 @@ pub(crate) fn missing_options(config: &Config) -> Option<String> {
     )
 }
 
-/// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
+/// Describes the changes in the file that are not active on this node. `loaded` is the configuration of its daemons,
+/// and `voter` the local arbiter's status.
 #[must_use]
 pub fn pending(
-    status: &NodeStatus,
+    loaded: &Config,
     voter: Option<&ClusterStatus>,
     links: &[LinkStatus],
 ) -> Vec<String> {
@@ -157,7 +150,7 @@ pub fn pending(
         Err(why) => return vec![why],
     };
     let mut lines = Vec::from_iter(missing_options(&config));
-    if !is_applied(&config, &status.config) {
+    if config.settings != loaded.settings {
         lines.push(format!(
             "{PATH} has changed; run `hotspare push` to activate it on all nodes (without SSH or on NixOS: hotspare apply)"
         ));
@@ -171,7 +164,7 @@ pub fn pending(
         .extend(unfinished.map(|stage| {
             format!("the voters are changing (stage {stage}); see `hotspare voters`")
         }));
-    let by_heartbeat = differing_peers(links, &status.config);
+    let by_heartbeat = differing_peers(links, &format!("{:016x}", loaded.digest));
     lines.extend(describe_differences(by_heartbeat, voter));
     lines
 }

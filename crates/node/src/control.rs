@@ -34,6 +34,19 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply> {
     }
 }
 
+/// Makes hotspare-leased load the active configuration, and learn which of its parts are in effect.
+pub fn reconfigure() -> Result {
+    // It may be re-executing itself for an earlier request.
+    let ask = || call(&ControlRequest::Reconfigure);
+    into_result(hotspare_os::wait::poll(
+        REPLY_TIMEOUT,
+        50,
+        ask,
+        Result::is_ok,
+    )?)
+    .map(drop)
+}
+
 /// Returns a group as hotspare-leased sees it.
 pub fn group_status(name: &str) -> Option<hotspare_ipc::GroupStatus> {
     status(call)?

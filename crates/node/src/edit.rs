@@ -26,11 +26,11 @@ pub fn require_root() -> Result {
     Ok(())
 }
 
-/// Applies `edit` to the active configuration, and writes the result to the file.
+/// Applies `edit` to the file, or to the active configuration if the file is refused, and writes the result.
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result {
     // Without its base among the revisions, the result would conflict with the other nodes.
     let _ = crate::revisions::record_active();
-    let file = active_config::find(Path::new(PATH), hotspare_config::load)?.file;
+    let file = active_config::candidate(Path::new(PATH), hotspare_config::load)?.file;
     write(&edited(
         &hotspare_config::read_as_standard_kdl(&file)?,
         edit,

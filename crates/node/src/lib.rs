@@ -4,6 +4,7 @@ pub mod active;
 pub mod control;
 pub mod edit;
 pub mod file;
+pub mod generations;
 pub mod hook;
 pub mod journal;
 pub mod key;

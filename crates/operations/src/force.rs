@@ -153,7 +153,7 @@ fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> R
             "Run `hotspare resume` only after that. See \"Quorum is permanently lost\" in troubleshooting.md."
         );
     }
-    apply::apply(call)
+    apply::apply_for_good().map(|()| Exit::Done)
 }
 
 /// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
@@ -177,7 +177,7 @@ fn rejoin(name: &str) -> Result<Exit> {
         name
     };
     say!("Wait one minute after it starts, then run on {place}: hotspare force --vote");
-    apply::apply(call)
+    apply::apply_for_good().map(|()| Exit::Done)
 }
 
 /// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
@@ -218,7 +218,7 @@ fn restore_vote(votes: &[ClusterStatus]) -> Result<Exit> {
     log_decision(&forced, &format!("restored the vote of {me}"));
     let advice = deployment_advice("every other node");
     say!("{me} is a voter again. {advice} before the next node rejoins.");
-    apply::apply(call)
+    apply::apply_for_good().map(|()| Exit::Done)
 }
 
 /// Refuses unless the arbiter has copied the state of the voters that `config` lists (V11).
@@ -311,7 +311,7 @@ fn promote_replica(name: &str, reason: &str, confirmation: Confirmation) -> Resu
         "Then recreate the replicas on every other candidate:\n  {}",
         recreate_commands(&names).join("\n  ")
     );
-    apply::apply(call)
+    apply::apply_for_good().map(|()| Exit::Done)
 }
 
 /// Lists the commands that recreate a node's replicas. A running engine would keep the backing in use.
@@ -385,7 +385,7 @@ fn promote_replica_unit(name: &str, reason: &str, confirmation: Confirmation) ->
     }
 
     record_promotion(&config, "replica", &[unit], &generation, &me, reason)?;
-    apply::apply(call)
+    apply::apply_for_good().map(|()| Exit::Done)
 }
 
 /// Abandons `generation` in the configuration. The group has quorum, so an ordinary bid records the next generation.

@@ -110,7 +110,8 @@ pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit> {
         );
     }
     if !plan.summary.is_empty() && file != active::text() {
-        hotspare_cluster::impact::check(PATH.as_ref(), hotspare_daemon::admission::Origin::Apply)?;
+        let edit = hotspare_node::generations::Generation::read(PATH.as_ref())?;
+        hotspare_cluster::impact::check(&edit, hotspare_daemon::admission::Origin::Apply)?;
         cluster.call(&me, &NodeRequest::Predict { text: file.clone() })?;
         plan.summary += &format!(
             "These earlier edits will also be applied:\n{}",

@@ -4,14 +4,15 @@
 //! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
 
 use hotspare_bus::Unit;
+use hotspare_bus::jobs::Job;
 use hotspare_config::Group;
 use hotspare_daemon::say;
 use hotspare_ipc::unfinished::repair_path;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
 use hotspare_node::node;
+use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
-use hotspare_os::{atomic_file, systemctl};
 use hotspare_ui::args::Confirmation;
 use std::path::{Path, PathBuf};
 
@@ -113,7 +114,7 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
         ""
     };
     let acquired = store_flag(group, Some(content))
-        .and_then(|()| control_units("start", &[primary_target(group)]))
+        .and_then(|()| Job::Start.run(&[primary_target(group)]))
         .and_then(|()| store_flag(group, Some(content))); // `reconcile` removes it from a standby.
     if let Err(failure) = acquired {
         let _ = store_flag(group, None);
@@ -134,8 +135,8 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
     ];
     let mut units = dependencies(group, "ConsistsOf")?;
     units.retain(|unit| !devices.contains(unit) && !role.contains(unit));
-    control_units("stop", &units)?;
-    control_units("start", &devices)?;
+    Job::Stop.run(&units)?;
+    Job::Start.run(&devices)?;
 
     say!(
         "{} is in storage maintenance mode: its services are stopped and failover is paused",
@@ -164,8 +165,9 @@ fn leave(group: &Group, owns_pause: bool) -> Result {
         return Ok(());
     }
     // Storage comes first, so that no address is announced if a file system is still damaged.
-    let started = control_units("start", &group.storage_units())
-        .and_then(|()| control_units("start", &dependencies(group, "Wants")?));
+    let started = Job::Start
+        .run(&group.storage_units())
+        .and_then(|()| Job::Start.run(&dependencies(group, "Wants")?));
     started.or_else(|failure| {
         enter(group, true, owns_pause)?;
         Err(failure
@@ -208,10 +210,6 @@ fn primary_target(group: &Group) -> String {
 
 fn dependencies(group: &Group, property: &str) -> Result<Vec<String>> {
     Ok(Unit::read(&primary_target(group))?.list(&[property]))
-}
-
-fn control_units(verb: &str, units: &[String]) -> Result {
-    systemctl::run_all(verb, units).with_exit(Exit::Unavailable)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Controls systemd through `systemctl`, which waits for jobs and needs no bus.
+//! Controls systemd through `systemctl`, which waits for jobs and needs no bus. Outside the gate and the failover
+//! path, jobs go through `hotspare_bus::jobs`.
 //!
 //! A `verb` may include options, separated by spaces: `"start --no-block"`.
 
@@ -20,10 +21,10 @@ pub fn command(verb: &str, units: &[impl AsRef<str>]) -> Command {
     command
 }
 
-fn call(mut command: Command, is_harmless: fn(&str) -> bool) -> Result<String> {
+fn call(mut command: Command) -> Result<String> {
     let output = command.capture()?;
     let errors = text(&output.stderr);
-    if !output.status.success() && !is_harmless(&errors) {
+    if !output.status.success() {
         let words: Vec<_> = command
             .get_args()
             .map(|word| word.to_string_lossy())
@@ -38,7 +39,7 @@ pub fn read(verb: &str, units: &[impl AsRef<str>]) -> Result<String> {
     if units.is_empty() {
         return Ok(String::new());
     }
-    call(command(verb, units), |_| false)
+    call(command(verb, units))
 }
 
 /// Applies `verb` to one unit or pattern.
@@ -49,22 +50,6 @@ pub fn run(verb: &str, unit: &str) -> Result {
 /// Applies `verb` to the units, if there are any.
 pub fn run_all(verb: &str, units: &[impl AsRef<str>]) -> Result {
     read(verb, units).map(drop)
-}
-
-/// Applies `verb` to one or more units, and tolerates those that are not installed.
-pub fn run_if_present(verb: &str, units: &[&str]) -> Result {
-    call(command(verb, units), reports_only_absence).map(drop)
-}
-
-fn reports_only_absence(errors: &str) -> bool {
-    let phrases = ["does not exist", "not loaded", "Removed"];
-    errors
-        .lines()
-        .all(|line| phrases.iter().any(|phrase| line.contains(phrase)))
-}
-
-pub fn daemon_reload() -> Result {
-    call(command("daemon-reload", &[""; 0]), |_| false).map(drop)
 }
 
 pub fn is_shutting_down() -> Result<bool> {
@@ -136,14 +121,6 @@ mod tests {
                 .eq(["stop", "--no-block", "--", "-.mount", "a b"])
         );
         assert_eq!(run_all("no-such-verb", &[""; 0]), Ok(()));
-    }
-
-    #[test]
-    fn a_missing_unit_does_not_hide_another_error() {
-        assert!(reports_only_absence("Unit a.service not loaded.\n"));
-        assert!(!reports_only_absence(
-            "Unit a.service not loaded.\nAccess denied\n"
-        ));
     }
 
     #[test]

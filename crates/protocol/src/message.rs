@@ -58,7 +58,11 @@ pub enum NodeRequest {
         open: bool,
     },
     Apply,
-    /// Excludes other configuration changes until standard input is closed.
+    /// Returns how far the configuration with these settings has come, or null. Read-only.
+    Progress {
+        settings: u64,
+    },
+    /// Excludes other configuration changes until standard input is closed or its keepalives end.
     Lock,
     /// Returns the active configuration and the list of revisions.
     ConfigState,
@@ -182,9 +186,12 @@ impl NodeRequest {
                 ..
             } => request.timeout(),
             Self::Host { .. } | Self::Session { .. } => Duration::MAX,
-            Self::Lock | Self::Read | Self::ConfigState | Self::Status | Self::VoterStatus => {
-                Duration::from_secs(60)
-            }
+            Self::Lock
+            | Self::Read
+            | Self::Progress { .. }
+            | Self::ConfigState
+            | Self::Status
+            | Self::VoterStatus => Duration::from_secs(60),
             _ => Duration::from_secs(600),
         }
     }

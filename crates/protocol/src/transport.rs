@@ -4,14 +4,13 @@
 //! standalone witness sends only replies.
 
 use hotspare_daemon::say;
+use nix::poll::{PollFd, PollFlags, poll};
 use std::io::{self, BufRead, Read};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 /// The line with which a long-running request signals that it is active.
 pub const READY: &str = "ready";
-/// The reason for refusing [`crate::NodeRequest::Lock`].
-pub const LOCK_IS_BUSY: &str =
-    "another command is changing the configuration; try again when it has finished";
 pub const GREETING: &str = "hotspare node: connected\n";
 pub const KEEPALIVE: u8 = 0;
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,4 +30,17 @@ pub fn read_line() -> io::Result<String> {
 pub fn wait_for_caller() {
     say!("{READY}");
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
+}
+
+/// Returns when the caller closes standard input, or sends no keepalive in time.
+pub fn wait_while_caller_is_alive() {
+    let stdin = io::stdin();
+    let timeout = u16::try_from(TIMEOUT.as_millis()).unwrap_or(u16::MAX);
+    while poll(
+        &mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)],
+        timeout,
+    )
+    .is_ok_and(|ready| ready > 0)
+        && nix::unistd::read(&stdin, &mut [0; 64]).is_ok_and(|count| count > 0)
+    {}
 }

@@ -153,6 +153,20 @@ impl PendingCall {
         sender
     }
 
+    /// Keeps the request open, with keepalives, until the returned function ends it and waits for its reply.
+    pub fn hold_open(mut self) -> impl FnOnce() {
+        let (sender, stop) = channel();
+        let hold = move || {
+            self.exchange.keep_alive(&stop);
+            drop(self.finish());
+        };
+        let thread = shield(|| std::thread::spawn(hold));
+        move || {
+            drop(sender);
+            let _ = thread.join();
+        }
+    }
+
     /// Closes the request's input and waits for the reply.
     pub fn finish(self) -> Result<NodeReply, RemoteError> {
         let name = self.name.clone();

@@ -19,6 +19,7 @@ pub mod notify;
 #[cfg(test)]
 #[path = "../../../tests/words/mod.rs"]
 mod samples;
+pub mod settled;
 pub mod shutdown;
 pub mod snapshot;
 #[cfg(test)]

@@ -4,11 +4,10 @@ use super::absence;
 use super::group::GroupState;
 use crate::select;
 use hotspare_checks::health::has_recovered;
-use hotspare_config::{Config, Group, PATH};
+use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::heartbeat::Health;
 use hotspare_daemon::datagrams::Port;
-use hotspare_daemon::permissions;
 use hotspare_ipc::replica::PeerProgress;
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::volume::{self, VolumeStatus};
@@ -127,14 +126,13 @@ impl Snapshot {
             .or_else(|| Some(node::config_and_name()?.1))
             .unwrap_or_default();
 
-        // An edit that has not been applied has no effect on a failover, so it must have none on the verdict.
+        // A failover depends on what the daemons have loaded.
         let loaded = leased
             .as_ref()
             .ok()
             .map(|status| &status.config)
             .or_else(|| voter?.config.as_ref());
-        let applied =
-            loaded.and_then(|digest| active::applied_config(Path::new(PATH), &config, digest));
+        let applied = loaded.and_then(|digest| active::loaded_config(digest));
         let is_config_unknown = loaded.is_some() && applied.is_none();
         let config = applied.unwrap_or(config);
 
@@ -180,18 +178,9 @@ impl Snapshot {
         }
 
         details.responding = snapshot.probe_missing_nodes();
-        details.pending = match &snapshot.leased {
-            Ok(status) => active::pending(status, snapshot.voter(), &details.links),
-            Err(_) => {
-                let unusable = active::load_file()
-                    .err()
-                    .or_else(|| permissions::unreadable(Path::new(PATH)));
-                unusable
-                    .into_iter()
-                    .chain(active::describe_differences(Vec::new(), snapshot.voter()))
-                    .collect()
-            }
-        };
+        let links = &details.links[..];
+        let links = if snapshot.leased.is_ok() { links } else { &[] };
+        details.pending = active::pending(&snapshot.config, snapshot.voter(), links);
         Ok(Snapshot {
             details,
             ..snapshot

@@ -171,6 +171,10 @@ pub enum Command {
         /// Refresh every second until interrupted.
         #[arg(long, conflicts_with_all = ["json", "verbose"])]
         watch: bool,
+        /// First wait until no change is pending and the cluster is OK. Exits with status 75 if a change is still pending
+        /// after this time.
+        #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "5m", value_parser = parse_interval, conflicts_with_all = ["watch", "check"])]
+        wait: Option<Duration>,
         /// Act as a Nagios or Icinga plugin, with performance data. Exits with status 3 if no daemon responds.
         #[arg(long, conflicts_with_all = ["json", "verbose", "watch"])]
         check: bool,
@@ -214,6 +218,9 @@ pub enum Command {
         /// File to evaluate with --dry-run.
         #[arg(long, value_name = "FILE", default_value = PATH, requires = "dry_run")]
         file: PathBuf,
+        /// Leave it to the caller to reload systemd and the daemons (the NixOS module).
+        #[arg(long, hide = true, conflicts_with = "dry_run")]
+        no_reload: bool,
     },
     /// Show the health of this node.
     ///
@@ -330,7 +337,7 @@ pub enum Command {
     /// Serve org.hotspare.Control1 on the system bus (hotspare-control.service).
     #[command(hide = true)]
     ControlBus,
-    /// Save the last known good configuration (hotspare-keep.service).
+    /// Activate the configuration of this boot (hotspare-keep.service).
     #[command(hide = true)]
     Keep,
     /// Apply configuration changes to the running groups (hotspare-converge.service).
@@ -451,8 +458,8 @@ pub struct Setup {
     /// Node that only votes.
     #[arg(id = "witness", long = "witness", value_name = "NODE")]
     pub witnesses: Vec<String>,
-    /// Let --copy-from replace the service's files on every other node, so that none of them only votes.
-    #[arg(long, requires = "copy_from", conflicts_with = "witness")]
+    /// Make every node a candidate, so that none of them only votes or keeps a service of its own.
+    #[arg(long, conflicts_with = "witness")]
     pub all_candidates: bool,
     /// Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks
     /// that pause.

@@ -4,11 +4,12 @@
 //! the same until then, because hotspare-keep.service requires the migration. `packaging/check-upgrade.sh` has refused
 //! what cannot be converted.
 
+use hotspare_bus::jobs;
 use hotspare_config::Config;
 use hotspare_daemon::identity;
 use hotspare_ipc::deployment;
 use hotspare_os::paths::{GATE_STATE, LAST_GOOD};
-use hotspare_os::{atomic_file, files, prelude::*, systemctl, unit_block};
+use hotspare_os::{atomic_file, files, prelude::*, unit_block};
 use hotspare_units::former;
 use std::fs::{self, File};
 use std::path::Path;
@@ -37,7 +38,7 @@ pub fn run(reload: bool) -> Result<Exit> {
 
     atomic_file::store(marker, Some(""), 0o644).writing(marker)?;
     if reload && (has_blocks || previous.is_some()) {
-        systemctl::daemon_reload()?;
+        jobs::daemon_reload()?;
     }
     Ok(Exit::Done)
 }
@@ -95,9 +96,10 @@ fn remove_unused_records() -> Result {
     for directory in [GATED_UNITS, "/var/lib/hotspare-gate/superseded"] {
         files::if_exists(fs::remove_dir_all(directory)).writing(directory)?;
     }
+    let unused = ["local-data.kdl", "last-good.old"];
     let tolerated =
         files::list(GATE_STATE).filter(|it| it.extension() == Some("tolerated".as_ref()));
-    for file in tolerated.chain(["/var/lib/hotspare-keep/local-data.kdl".into()]) {
+    for file in tolerated.chain(unused.map(|it| Path::new(LAST_GOOD).with_file_name(it))) {
         files::remove(&file).writing(&file)?;
     }
     Ok(())

@@ -4,6 +4,7 @@
 //! see, reports anything that cannot be gated to the lease client, and write-protects the mount points of a standby.
 //! It also does what must follow a new configuration, however that has arrived.
 
+use hotspare_bus::jobs::{self, Job};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_checks::{Grade, Report, containers};
 use hotspare_cluster::retire;
@@ -12,7 +13,7 @@ use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{gate_files, mount_point};
 use hotspare_node::{active, nftables, node};
-use hotspare_os::{files, paths, prelude::*, systemctl};
+use hotspare_os::{files, paths, prelude::*};
 use hotspare_units::membership::{self, Members, MembersByGroup};
 use std::path::Path;
 
@@ -40,7 +41,7 @@ pub fn run(remove: bool) -> Result<Exit> {
         return prepare_removal(&groups);
     }
     if !groups.is_empty() {
-        let _ = systemctl::run("start --no-block", "hotspare-converge.service");
+        let _ = Job::Start.queue(&["hotspare-converge.service"]);
     }
     let Some(me) = me.filter(|_| !node::is_exported()) else {
         return Ok(Exit::Done);
@@ -72,7 +73,7 @@ fn prepare_removal(groups: &[&Group]) -> Result<Exit> {
 fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit> {
     if is_active(config) {
         if retire::record_units(config, &me.name, groups)? {
-            systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
+            jobs::daemon_reload()?;
         }
         let loaded = gate_members(config, &me.name, groups)?;
         protect_mount_points(&loaded, groups)?;
@@ -90,14 +91,14 @@ fn forget_former_groups() -> Result {
     let entries = hotspare_bus::unit::list("hotspare-enter*.service")?.into_iter();
     let former = entries.filter(|unit| unit.load_state == "not-found");
     for unit in former {
-        systemctl::run_if_present("stop --no-block", &[&unit.name])?;
+        Job::Stop.queue(&[&unit.name])?;
     }
     Ok(())
 }
 
-/// Returns false for a configuration that has been edited but not applied, which the loaded units need not match.
+/// Returns false until the lease client has loaded `config`, because the units need not match it before that.
 fn is_active(config: &Config) -> bool {
-    active::digest().is_some_and(|digest| active::is_applied(config, &digest))
+    active::digest() == Some(format!("{:016x}", config.digest))
 }
 
 /// Starts the checks of a standby's shared disks. A primary that was given a disk loads its check only after it has
@@ -110,8 +111,7 @@ fn check_new_disks(loaded: &LoadedUnits, groups: &[&Group]) -> Result {
             == "active"
         {
             for n in 0..group.shared.len() {
-                systemctl::run("start --no-block", &group.disk_free_unit(n))
-                    .with_exit(Exit::Unavailable)?;
+                Job::Start.queue(&[group.disk_free_unit(n)])?;
             }
         }
     }
@@ -142,8 +142,7 @@ fn test_changed_fences(config: &Config) -> Result {
     if changed.is_empty() {
         Ok(())
     } else {
-        systemctl::run("restart --no-block", "hotspare-fence-test.service")
-            .with_exit(Exit::Unavailable)
+        Job::Restart.queue(&["hotspare-fence-test.service"])
     }
 }
 
@@ -227,7 +226,7 @@ fn save_and_reload(discovered: &MembersByGroup) -> Result {
         }
     }
     files::write_json(paths::MEMBERS, discovered, 0o644)?;
-    systemctl::daemon_reload().with_exit(Exit::Unavailable)
+    jobs::daemon_reload()
 }
 
 /// Describes the containers and virtual machines that would certainly run outside the gate.

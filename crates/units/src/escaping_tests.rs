@@ -4,7 +4,7 @@
 mod words;
 
 use crate::Files;
-use crate::group::{self, ConfigSource};
+use crate::group;
 use crate::node;
 use hotspare_config::{Config, ProbeKind};
 use std::path::Path;
@@ -53,14 +53,8 @@ fn generate(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
         .iter_mut()
         .for_each(|address| address.interface = word());
     let file = word();
-    let mut files = group::render_group(
-        &group,
-        &crate::membership::Members::new(),
-        ConfigSource {
-            file: Path::new(&file),
-            fallback: true,
-        },
-    );
+    let mut files =
+        group::render_group(&group, &crate::membership::Members::new(), Path::new(&file));
     files.extend(node::disk_heartbeat_drop_ins(&config, "alpha"));
     (files, arguments)
 }

@@ -13,16 +13,8 @@ use hotspare_config::Group;
 use hotspare_os::paths::ORDERS;
 use std::path::Path;
 
-/// The configuration file from which a group's units are generated.
-#[derive(Clone, Copy)]
-pub struct ConfigSource<'a> {
-    pub file: &'a Path,
-    /// The file is the last valid configuration, standing in for an invalid one.
-    pub fallback: bool,
-}
-
-/// Renders all units and drop-ins of `group`.
-pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> Files {
+/// Renders all units and drop-ins of `group`, which comes from the file `origin`.
+pub fn render_group(group: &Group, members: &Members, origin: &Path) -> Files {
     let group = &UnitNames(group);
     let mut files = Files::new();
     let addresses = addresses::render(group, members, &mut files);
@@ -64,17 +56,11 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     );
 
     let variable = services_variable(group, &files);
-    files.insert(
-        group.gate(),
-        gate(group, origin).set("Environment", &variable),
-    );
+    files.insert(group.gate(), gate(group).set("Environment", &variable));
     files.insert(group.prove(), prove(group).set("Environment", variable));
 
     // Drop-ins get no SourcePath=, because their units come from elsewhere.
-    let source = format!(
-        "[Unit]\nSourcePath={}\n",
-        value(&origin.file.to_string_lossy())
-    );
+    let source = format!("[Unit]\nSourcePath={}\n", value(&origin.to_string_lossy()));
     for (_, file) in files.iter_mut().filter(|(name, _)| !name.contains('/')) {
         file.0 = file.replacen("[Unit]\n", &source, 1);
     }
@@ -142,10 +128,8 @@ impl UnitFile {
     }
 }
 
-fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
+fn gate(group: &UnitNames) -> UnitFile {
     let program = format!("{BINDIR}/hotspare-gate {group}");
-    // The gate saves a copy of the configuration that its units were generated from.
-    let fallback = origin.fallback.then(|| origin.file.display());
 
     new_unit(
         "Enforces the lease: the primary role cannot start without the gate and stops with it",
@@ -173,7 +157,6 @@ fn gate(group: &UnitNames, origin: ConfigSource) -> UnitFile {
     ])
     .in_own_slice()
     .set("ExecStart", &program)
-    .option("--config", fallback)
     .guarded_resources(group)
     .set("ExecStopPost", program)
     .guarded_resources(group)

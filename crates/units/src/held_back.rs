@@ -68,7 +68,7 @@ pub fn while_running(
         let mut binds = wanted.binds();
         if binds.any(|new| new.part() == old.part() && new.mount != old.mount) {
             let units = running.units.iter().chain(members.keys());
-            let users = units.filter(|unit| has_state_in(graph, unit, old));
+            let users = units.filter(|unit| has_state_in(graph, unit, &old.mount.mount_point));
             held_back.extend(users.cloned());
         }
     }
@@ -80,9 +80,9 @@ fn new_members(members: &Members, established: &Parts) -> impl Iterator<Item = S
     members.keys().filter(is_new).cloned()
 }
 
-/// Returns whether the `StateDirectory=` of `unit` overlaps the mount point of `bind`.
-pub fn has_state_in(graph: &impl UnitGraph, unit: &str, bind: &BindMount) -> bool {
-    let place = Path::new(&bind.mount.mount_point);
+/// Returns whether the `StateDirectory=` of `unit` overlaps `place`.
+pub fn has_state_in(graph: &impl UnitGraph, unit: &str, place: &str) -> bool {
+    let place = Path::new(place);
     let overlaps = |value: &String| {
         let name = value.split(':').next().unwrap_or_default();
         ["/var/lib", "/var/lib/private"].iter().any(|parent| {
@@ -96,7 +96,7 @@ pub fn has_state_in(graph: &impl UnitGraph, unit: &str, bind: &BindMount) -> boo
 /// Renders the drop-ins that skip the start of what `running` holds back. Units that already run are left alone.
 #[must_use]
 pub fn render(running: &Group, wanted: &Group) -> Files {
-    let units = running.held_back.iter().filter(|it| !it.contains(' '));
+    let units = hotspare_config::parts::units(&running.held_back);
     let in_effect = running.storage_parts();
     let volumes = wanted.volumes.iter();
     let engines = volumes

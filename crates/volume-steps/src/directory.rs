@@ -4,9 +4,10 @@ use super::context::{DataDirectory, LocalVolume};
 use super::ownership::{IdKind, ids_in_acls};
 use super::rsync::DirectoryCopy;
 use super::{accounts, comparison, disk, probe, scope, service, tree, writers};
+use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
-use hotspare_os::{process, systemctl};
+use hotspare_os::process;
 use hotspare_protocol::volume::{Account, CopyPass, DataFacts, MigrationRole};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -309,7 +310,7 @@ fn activate_copy(local: &LocalVolume) -> Result {
     if !disk.is_staged {
         return Err(probe::changed(local.backing()?));
     }
-    service::control_replicas("stop", [&local.volume.name])?;
+    service::control_replicas(Job::Stop, [&local.volume.name])?;
     local.create_replica(&["--first", "--again", "--destroy", "last-copy"])
 }
 
@@ -352,7 +353,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>> {
     }
 
     // Have the new, empty mount points write-protected. The nightly run repeats this if it fails.
-    let _ = systemctl::run("start --no-block", "hotspare-reconcile.service");
+    let _ = Job::Start.queue(&["hotspare-reconcile.service"]);
     local.clear_migration().and(outcome)
 }
 

@@ -4,6 +4,7 @@ use super::context::LocalVolume;
 use super::probe::{self, capacity};
 use super::{sandbox, service};
 use hotspare_backing::offline;
+use hotspare_bus::jobs::Job;
 use hotspare_checks::locations::resolve;
 use hotspare_daemon::say;
 use hotspare_ipc::status::volume::VolumeStatus;
@@ -319,7 +320,7 @@ pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result {
     if dry_run {
         Ok(())
     } else {
-        service::control_replicas("restart", [&local.volume.name])
+        service::control_replicas(Job::Restart, [&local.volume.name])
     }
 }
 

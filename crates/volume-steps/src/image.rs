@@ -3,6 +3,7 @@
 use super::context::LocalVolume;
 use super::{disk, probe, service};
 use hotspare_backing::offline;
+use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, process};
@@ -266,7 +267,7 @@ pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result {
     }
     let _ = local.set_restoring(Some(INCOMPLETE)); // The disk may be full.
     // Applying a configuration, as a failed commit does, starts the daemon.
-    service::control_replicas("stop", [&local.volume.name])?;
+    service::control_replicas(Job::Stop, [&local.volume.name])?;
     write_back(local, saved)?;
     local.set_restoring(None)
 }

@@ -23,6 +23,7 @@ mod writers;
 pub use disk::{allocate, ensure_free_space, ensure_persistent, unused_path};
 
 use context::LocalVolume;
+use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
 use hotspare_node::{active, control};
 use hotspare_os::prelude::*;
@@ -98,7 +99,7 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
         StartUnits { units } => {
             service::start_units(&units).and_then(|()| service::check_units(&units))?
         }
-        StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
+        StopReplicas { volumes } => service::control_replicas(Job::Stop, &volumes)?,
         StartReplicas => service::start_replicas(&local.group)?,
         Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
         Trim => disk::trim(local).unwrap_or_else(|failure| {

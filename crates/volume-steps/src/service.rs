@@ -2,6 +2,7 @@
 
 use super::tree;
 use hotspare_bus::Unit;
+use hotspare_bus::jobs::{self, Job};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Group, Volume};
 use hotspare_core::eligibility::Cause;
@@ -9,9 +10,9 @@ use hotspare_daemon::say;
 use hotspare_daemon::{identity, shell_quote};
 use hotspare_ipc::ControlRequest;
 use hotspare_node::units::{is_running, running_with_dependents};
-use hotspare_node::{active, control, node};
+use hotspare_node::{control, node};
 use hotspare_os::prelude::*;
-use hotspare_os::{files, process, systemctl, wait};
+use hotspare_os::{files, process, wait};
 use hotspare_protocol::volume::{Account, DataFacts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -168,20 +169,20 @@ pub fn resolve_id(account: &Account) -> Option<u32> {
 pub fn stop_units(group: &Group) -> Result<Vec<String>> {
     let units = running_with_dependents(&group.units);
     for unit in units.iter().rev() {
-        systemctl::run("stop", unit)?;
+        Job::Stop.run(&[unit])?;
     }
     Ok(units)
 }
 
 /// Starts units outside a cluster.
 pub fn start_units(units: &[String]) -> Result {
-    let _ = systemctl::run_all("reset-failed", units);
+    units.iter().for_each(|it| drop(jobs::reset_failed(it)));
     // A socket cannot start after its service.
     let (sockets, others): (Vec<_>, Vec<_>) = units.iter().partition(|it| it.ends_with(".socket"));
     let results = sockets
         .into_iter()
         .chain(others)
-        .map(|unit| systemctl::run("start", unit));
+        .map(|unit| Job::Start.run(&[unit]));
     Vec::from_iter(results).into_iter().collect()
 }
 
@@ -210,7 +211,7 @@ pub fn check_units(units: &[String]) -> Result {
 
 /// Returns the group as the active configuration defines it, if this node is a candidate.
 fn own_group(name: &str) -> Option<Group> {
-    let config = active::running_config().or_else(node::config)?;
+    let config = node::config()?;
     let me = &identity::this_node(&config, None).ok()?.name;
     config
         .groups_of(me)
@@ -226,13 +227,10 @@ pub fn stop_group(name: &str) -> Result {
     let Some(group) = &own_group(name) else {
         return Ok(());
     };
-    systemctl::run_all(
-        "stop",
-        &[
-            group.unit_name("cluster-primary", "target"),
-            group.unit_name("cluster-standby", "target"),
-        ],
-    )?;
+    Job::Stop.run(&[
+        group.unit_name("cluster-primary", "target"),
+        group.unit_name("cluster-standby", "target"),
+    ])?;
 
     // The gate stops last, once it has proved that nothing of the group is left.
     ensure!(
@@ -277,7 +275,7 @@ pub fn settle_mount_points() {
     if is_running("hotspare-leased.service") {
         // The first start may join a run that began before the last change.
         for _ in 0..2 {
-            let _ = systemctl::run("start", "hotspare-reconcile.service");
+            let _ = Job::Start.run(&["hotspare-reconcile.service"]);
         }
     }
 }
@@ -292,7 +290,7 @@ pub fn start_group(name: &str) -> Result {
     let replicas = start_replicas(group);
     // Starting the standby target would demote a primary.
     if !is_gate_running(group) {
-        systemctl::run_all("start", &[group.unit_name("cluster-standby", "target")])?;
+        Job::Start.run(&[group.unit_name("cluster-standby", "target")])?;
     }
     replicas
 }
@@ -331,12 +329,11 @@ pub fn start_primary(name: &str) -> Result {
 }
 
 pub fn start_replicas(group: &Group) -> Result {
-    control_replicas("start", group.volumes.iter().map(|volume| &volume.name))
+    control_replicas(Job::Start, group.volumes.iter().map(|volume| &volume.name))
 }
 
-pub fn control_replicas<'a>(verb: &str, volumes: impl IntoIterator<Item = &'a String>) -> Result {
-    systemctl::run_all(
-        verb,
+pub fn control_replicas<'a>(job: Job, volumes: impl IntoIterator<Item = &'a String>) -> Result {
+    job.run(
         &volumes
             .into_iter()
             .map(|name| format!("hotspare-replicate@{name}.service"))

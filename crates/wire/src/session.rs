@@ -125,7 +125,7 @@ pub enum Service {
 }
 
 /// The handshake parameters that all nodes of a cluster share.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct HandshakeParameters {
     tag: [u8; 8],
     psk: [u8; 32],

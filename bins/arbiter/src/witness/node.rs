@@ -98,8 +98,9 @@ fn handle(request: NodeRequest, file: &Path) -> Result<NodeReply> {
         NodeRequest::Lock => {
             let _lock = Lock::Change
                 .try_acquire()?
-                .context(Exit::No, transport::LOCK_IS_BUSY)?;
-            transport::wait_for_caller();
+                .context(Exit::No, hotspare_ipc::activation::LOCK_IS_BUSY)?;
+            hotspare_daemon::say!("{}", transport::READY);
+            transport::wait_while_caller_is_alive();
         }
         NodeRequest::ConfigState => {
             let mut state = ConfigState::default();

@@ -29,7 +29,7 @@ pub fn check(file: &Path) -> Result<Exit> {
         errors.join("\n")
     );
     hotspare_checks::locations::ensure_safe(&config)?;
-    hotspare_checks::ensure_gateable(&config, active::running_config().as_ref())?;
+    hotspare_checks::ensure_gateable(&config, active::last_applied().as_ref())?;
 
     let groups: Vec<_> = config
         .groups

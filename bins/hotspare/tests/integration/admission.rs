@@ -127,8 +127,14 @@ impl Machine {
         status[0]["config"].as_str().unwrap().into()
     }
 
-    /// Runs what a boot runs, which includes what `daemon-reload` and a restart do. Returns the generator's log.
+    /// Like [`Machine::assert_reloads`], in a new boot.
     fn assert_loads(&self, text: &str) -> String {
+        std::fs::remove_dir_all(self.path("run/hotspare-config")).unwrap();
+        self.assert_reloads(text)
+    }
+
+    /// Runs what a `daemon-reload` and a restart of the daemons run. Returns the generator's log.
+    fn assert_reloads(&self, text: &str) -> String {
         let read = |name| std::fs::read_to_string(self.path(name)).unwrap();
         let log = self.run("hotspare-generator /run/units", 0);
         assert_eq!(
@@ -149,7 +155,7 @@ fn switch_check() -> String {
     let (_, check) = module.split_once("system.preSwitchChecks =").unwrap();
     let (_, command) = check
         .lines()
-        .find_map(|it| it.split_once("$PATH "))
+        .find_map(|it| it.split_once("${withPrograms} "))
         .unwrap();
     command.replace("${configFile}", FILE)
 }
@@ -219,7 +225,7 @@ fn a_refused_change_is_refused_on_every_path() {
         let mut outputs = vec![
             ("apply", machine.run("hotspare apply", 1)),
             ("NixOS", machine.run(&switch_check(), 1)),
-            ("restart", machine.assert_loads(&machine.before)),
+            ("boot", machine.assert_loads(&machine.before)),
             ("next boot", machine.assert_loads(&machine.before)),
         ];
         // For local data, `push` itself compares the nodes.
@@ -246,16 +252,14 @@ fn a_change_that_a_loader_cannot_check_waits_for_a_command() {
                 .contains("hotspare apply")
         );
 
-        let digest = hotspare_config::digest(machine.after.as_bytes());
-        machine.write("run/hotspare-approved", &digest.to_string());
-        machine.assert_loads(&machine.after);
-        machine.write("run/hotspare-approved", "");
+        machine.run("hotspare apply --no-reload", 0);
+        machine.assert_reloads(&machine.after);
         machine.assert_loads(&machine.after);
     }
 }
 
 #[test]
-fn a_restart_admits_no_mount_over_the_state_of_the_system() {
+fn a_boot_admits_no_mount_over_the_state_of_the_system() {
     let machine = Machine::new(edit(
         VOLUME,
         "backing",
@@ -266,7 +270,7 @@ fn a_restart_admits_no_mount_over_the_state_of_the_system() {
 }
 
 #[test]
-fn harmless_and_missed_changes_take_effect_at_a_restart() {
+fn harmless_and_missed_changes_take_effect_at_a_boot_and_not_before() {
     let later_voters = r#"voters "alpha" "beta" "witness" generation=2
         previous-voters "alpha" "beta" "cloud" stage="done""#;
     let lost = r#"forced count=1 reason="a fire in the rack" { lost "beta" "witness"; }"#;
@@ -284,6 +288,7 @@ fn harmless_and_missed_changes_take_effect_at_a_restart() {
         ),
     ] {
         let machine = Machine::new(case);
+        machine.assert_reloads(&machine.before);
         machine.assert_loads(&machine.after);
     }
 }

@@ -43,7 +43,6 @@ impl Machine {
         let done = command.assert().success();
         let stderr = String::from_utf8_lossy(&done.get_output().stderr).into_owned();
         let mut found = BTreeMap::new();
-        let good = format!(" --config {}", self.etc.path().join("last-good").display());
         for directory in [out.path().to_owned()]
             .into_iter()
             .chain(directories(out.path()))
@@ -53,9 +52,7 @@ impl Machine {
                 .flatten()
                 .filter(|entry| !entry.path().is_dir())
             {
-                let text = std::fs::read_to_string(entry.path())
-                    .unwrap_or_default()
-                    .replace(&good, "");
+                let text = std::fs::read_to_string(entry.path()).unwrap_or_default();
                 let text = text
                     .lines()
                     .filter(|line| !line.starts_with("SourcePath="))

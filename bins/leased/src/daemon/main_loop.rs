@@ -1,23 +1,25 @@
 //! Starts the observers, and passes each event to the daemon until a signal ends it.
 
+use super::reconfigure::Reload;
 use super::{Daemon, Outgoing};
 use crate::args::Args;
 use crate::background;
-use crate::control::{self, Call};
+use crate::control::{self, Call, Client};
 use crate::events::GroupEvent;
 use crate::group::GroupDriver;
-use crate::observers::bus::{self, BusRequest};
-use crate::observers::{self, Watched, WatchedGroup, connections, stalls};
+use crate::observers::{self, Outcome, Watched, WatchedGroup, bus, connections, stalls};
 use hotspare_core::GroupId;
+use hotspare_core::lease::Input;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskDatagram};
-use hotspare_daemon::reload::{RELOAD, Requests, keeps_key};
+use hotspare_daemon::reload::{RELOAD, Requests};
 use hotspare_daemon::{clock, notify};
+use hotspare_ipc::ControlReply;
 use hotspare_os::prelude::*;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;
@@ -35,23 +37,7 @@ pub enum Shutdown {
     Reexec,
 }
 
-/// Handles SIGHUP. An invalid configuration is ignored.
-fn on_reload(file: &Path, node: Option<&str>) -> Option<Shutdown> {
-    match keeps_key(file, node) {
-        Ok(true) => Some(Shutdown::Reexec),
-        Ok(false) => Some(Shutdown::Exit),
-        Err(failure) => {
-            tracing::error!("reload failed, keeping the active configuration: {failure}");
-            None
-        }
-    }
-}
-
-pub async fn serve(
-    mut node: Daemon,
-    args: &Args,
-    requests: Receiver<BusRequest>,
-) -> Result<Shutdown> {
+pub async fn serve(mut node: Daemon, args: &Args) -> Result<Shutdown> {
     let port = Port::Lease.number(&node.config);
     let mut socket = UdpSockets::bind(port, &node.config).context(
         Exit::Unavailable,
@@ -67,24 +53,15 @@ pub async fn serve(
 
     let background =
         background::runtime("observers").context(Exit::OsErr, "cannot start a thread")?;
-    let in_background = background.enter();
-    tokio::spawn(async { notify::ready("starting") }); // waits for a busy systemd
-    let (events, mut observed) = channel(64);
-    let watch = |run: &GroupDriver| {
-        WatchedGroup::new(&node.config, &node.me, &run.config, events.clone()).into()
-    };
-    let watched: Vec<Watched> = node.groups.values().map(watch).collect();
-    tokio::spawn(connections::observe(
-        watched.clone(),
-        node.primary.subscribe(),
-    ));
-    observers::start(&node.config, &args.config, watched.clone())
-        .context(Exit::OsErr, "cannot create a timer")?;
-    let services = node.groups.values().map(|run| run.supervisor.subscribe());
-    stalls::start(watched.iter().cloned().zip(services));
-    tokio::spawn(bus::run(watched, requests));
-    drop(in_background);
+    background.spawn(async { notify::ready("starting") }); // waits for a busy systemd
+    observers::start_clock(&background).context(Exit::OsErr, "cannot create a timer")?;
+    background.spawn(node.bus.task(vec![hotspare_bus::lease1::NAME.into()]));
+    let mut observers = node.start_observers(&background);
 
+    let read_config = |client: Option<Client>| {
+        let (file, name) = (args.config.clone(), args.node.clone());
+        async move { (Reload::read(&file, name.as_deref()), client) }
+    };
     let mut reloads = JoinSet::new();
     let mut leaving: Option<(u64, Shutdown)> = None;
     loop {
@@ -109,26 +86,36 @@ pub async fn serve(
             }
             rung = alarm.until(due) => rung.map(|()| Event::Timer).context(Exit::OsErr, "the timer failed")?,
             Some(call) = calls.recv(), if reloads.is_empty() => Event::Call(call),
-            Some((group, observed)) = observed.recv() => Event::Observed(group, observed),
+            Some((group, observed)) = observers.events.recv() => Event::Observed(group, observed),
             _ = terminate.recv() => Event::Shutdown(Shutdown::Exit),
             received = reload.next() => {
                 received?;
-                let file = args.config.clone();
-                let name = args.node.clone();
-                reloads.spawn_on(async move { on_reload(&file, name.as_deref()) }, &background);
+                reloads.spawn_on(read_config(None), &background);
                 Event::Timer
             }
-            Some(checked) = reloads.join_next() => checked.ok().flatten().map_or(Event::Timer, Event::Shutdown),
+            Some(Ok((reload, client))) = reloads.join_next() => {
+                let event = node.on_reload(reload, client)?;
+                if matches!(event, Event::Reconfigured) {
+                    observers = node.start_observers(&background);
+                }
+                event
+            }
         };
 
         let mut out = Outgoing::default();
         node.sweeps.is_pending |= matches!(event, Event::Call(_));
-        let may_have_backlog = matches!(event, Event::Call(_)) || !observed.is_empty();
+        let may_have_backlog = matches!(event, Event::Call(_)) || !observers.events.is_empty();
         match event {
             Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
             Event::Disk(datagram) => node.on_disk_datagram(datagram, &mut out),
             Event::Timer => {}
-            Event::Call(call) => node.call(call, &mut out),
+            Event::Reconfigured => node.update_all(&mut out, |_| [Input::Tick]),
+            Event::Call(call) => {
+                node.call(call, &mut out);
+                if let Some(client) = node.reload_request.take() {
+                    reloads.spawn_on(read_config(Some(client)), &background);
+                }
+            }
             Event::Observed(group, observed) => {
                 if !observed.is_periodic() {
                     node.sweeps.note_change(clock::now());
@@ -164,6 +151,57 @@ pub async fn serve(
 }
 
 impl Daemon {
+    /// Observes the groups as they are configured now.
+    fn start_observers(&mut self, runtime: &Handle) -> Observers {
+        let _context = runtime.enter();
+        let (events, observed) = channel(64);
+        let watch = |run: &GroupDriver| {
+            WatchedGroup::new(&self.config, &self.me, &run.config, events.clone()).into()
+        };
+        let watched: Vec<Watched> = self.groups.values().map(watch).collect();
+        let services = self.groups.values().map(|run| run.supervisor.subscribe());
+
+        let (failure_checks, requests) = channel(64 + watched.len());
+        self.failure_checks = failure_checks;
+
+        let mut tasks = observers::start(&self.config, watched.clone());
+        tasks.spawn(connections::observe(
+            watched.clone(),
+            self.primary.subscribe(),
+        ));
+        tasks.spawn(stalls::observe(
+            watched.iter().cloned().zip(services).collect(),
+        ));
+        tasks.spawn(bus::run(watched, requests));
+        Observers {
+            events: observed,
+            _tasks: tasks,
+        }
+    }
+
+    /// Follows a configuration that has been read, and tells the `client` that has asked for it.
+    fn on_reload(&mut self, reload: Result<Reload>, client: Option<Client>) -> Result<Event> {
+        let text = String::new();
+        let (event, reply) = match reload {
+            Ok(Reload::Config(loaded)) if self.can_adopt(&loaded) => {
+                self.adopt(*loaded)?;
+                tracing::info!("loaded configuration {:016x}", self.config.digest);
+                (Event::Reconfigured, ControlReply::Done { text })
+            }
+            Ok(Reload::Config(_)) => (
+                Event::Shutdown(Shutdown::Reexec),
+                ControlReply::Done { text },
+            ),
+            Ok(Reload::Shutdown(how)) => (Event::Shutdown(how), ControlReply::Done { text }),
+            Err(failure) => {
+                tracing::error!("reload failed, keeping the active configuration: {failure}");
+                (Event::Timer, control::refused(failure.to_string()))
+            }
+        };
+        client.inspect(|it| it.send(reply));
+        Ok(event)
+    }
+
     /// Returns the boot-clock time at which the next timer or sweep is due.
     fn wake_at(&self) -> u64 {
         self.groups
@@ -208,11 +246,18 @@ impl Daemon {
     }
 }
 
+/// The observers of one configuration. Dropping this ends them.
+struct Observers {
+    events: Receiver<(GroupId, GroupEvent)>,
+    _tasks: JoinSet<Outcome>,
+}
+
 /// What wakes the main loop.
 enum Event {
     Datagram(usize, SocketAddr),
     Disk(DiskDatagram),
     Timer,
+    Reconfigured,
     Call(Call),
     Observed(GroupId, GroupEvent),
     Shutdown(Shutdown),

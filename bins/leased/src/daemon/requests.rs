@@ -51,6 +51,7 @@ impl Daemon {
                 self.read_files();
                 client.send(ControlReply::Status(Box::new(self.status())));
             }
+            Request::Reconfigure => self.reload_request = Some(client.clone()),
             Request::Listen => client.send(invalid(
                 "hotspare-leased does not stream; use `hotspare events --follow`",
             )),

@@ -2,8 +2,6 @@
 
 use super::Daemon;
 use crate::group::{self, GroupDriver};
-use crate::observers::bus::BusRequest;
-use hotspare_core::GroupId;
 use hotspare_daemon::{clock, identity, notify};
 use hotspare_ipc::NodeStatus;
 
@@ -35,32 +33,21 @@ impl Daemon {
 
     /// Publishes changed state to systemd and D-Bus.
     pub(super) fn publish(&mut self) {
-        let mut changed = false;
-        for (id, run) in &self.groups {
-            let state = run.bus_state(&self.config, &self.me);
-            if self.published.get(id) != Some(&state)
-                && self
-                    .bus
-                    .try_send(BusRequest::Publish(run.config.name.clone(), state.clone()))
-                    .is_ok()
-            {
-                self.published.insert(*id, state);
-                changed = true;
-            }
-        }
-
-        if changed {
-            let line = |(id, state): (&GroupId, &hotspare_bus::lease1::Lease1)| {
-                let name = &self.groups[id].config.name;
-                format!(
-                    "{name}: {} (epoch {}, {})",
-                    state.role,
-                    state.epoch,
-                    if state.quorum { "quorum" } else { "no quorum" }
+        let states = || {
+            let groups = self.groups.values();
+            groups.map(|run| {
+                (
+                    run.config.name.clone(),
+                    run.bus_state(&self.config, &self.me),
                 )
-            };
-            let lines: Vec<_> = self.published.iter().map(line).collect();
-            notify::status_soon(lines.join("; "));
+            })
+        };
+        if self.bus.set(states()) {
+            let lines = states().map(|(name, state)| {
+                let quorum = if state.quorum { "quorum" } else { "no quorum" };
+                format!("{name}: {} (epoch {}, {quorum})", state.role, state.epoch)
+            });
+            notify::status_soon(Vec::from_iter(lines).join("; "));
         }
     }
 }

@@ -33,8 +33,9 @@ pub fn as_deployed(mut config: Config, running: &[RunningGroup]) -> Config {
 fn is_idle(group: &Group) -> bool {
     let name = &group.name;
     let deployed = Deployed::saved(name).or_else(|| Deployed::generated(name));
-    let on_trial = deployment::on_trial(name);
-    let proven = &deployed.unwrap_or_default().in_effect - &on_trial;
+    let deployed = deployed.unwrap_or_default();
+    let on_trial = &deployment::on_trial(name) - &deployed.restarted;
+    let proven = &deployed.in_effect - &on_trial;
     let is_waiting = !group.held_back.is_empty() && group.addresses.is_empty();
     (is_waiting || !on_trial.is_empty())
         && group.replica.is_none()
@@ -43,7 +44,7 @@ fn is_idle(group: &Group) -> bool {
 
 pub struct DeploymentRelay {
     is_idle: bool,
-    /// When the service last reported, or this daemon started.
+    /// When the service last reported, or this daemon loaded a configuration.
     heard: Instant,
     reports: BTreeMap<String, (Instant, String)>,
     reasons: Vec<Reason>,
@@ -57,6 +58,11 @@ impl DeploymentRelay {
             reports: BTreeMap::new(),
             reasons: Vec::new(),
         }
+    }
+
+    pub fn reconfigure(&mut self, group: &Group) {
+        self.is_idle = is_idle(group);
+        self.heard = Instant::now();
     }
 
     pub fn receive(&mut self, from: &str, report: Vec<u8>) {

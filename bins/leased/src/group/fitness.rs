@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub struct Fitness {
     /// Bad health counts as a failed uplink.
-    health_moves: bool,
+    pub health_moves: bool,
     /// The latest result of each uplink probe.
     probes: BTreeMap<Caller, bool>,
     no_carrier: BTreeSet<String>,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-/// A group whose gate was open when this daemon started. It may have left the configuration.
+/// A group whose gate was open when this daemon loaded its configuration. It may have left the configuration.
 #[derive(Clone)]
 pub struct RunningGroup {
     pub name: String,
@@ -56,6 +56,10 @@ impl RunningGroup {
             })
         });
         running.collect()
+    }
+
+    pub fn is_regrouped(&self) -> bool {
+        !self.moved.is_empty()
     }
 
     /// Returns whether systemd still has the units of that term loaded.
@@ -150,6 +154,18 @@ impl Coverage {
             last_request: None,
             announced: BTreeMap::new(),
             reserved: BTreeMap::new(),
+        }
+    }
+
+    /// Follows a new configuration. Without a running gate, [`Coverage::update`] then changes what is covered.
+    pub fn reconfigure(&mut self, group: &Group, running: &[RunningGroup]) {
+        let new = Self::new(group, running);
+        let (needed, covered) = (new.current().clone(), self.current().clone());
+        self.in_use = Some(covered);
+        self.configured = new.configured;
+        self.predecessors = new.predecessors;
+        if file(&group.name, "claim").exists() && self.before_extension.is_none() {
+            self.set_in_use(needed);
         }
     }
 

@@ -46,21 +46,26 @@ pub struct StrayTracker {
 impl StrayTracker {
     /// Creates the tracker. `resumed` is the epoch that this node held before the daemon restarted.
     pub fn new(group: &Group, resumed: Option<Epoch>, running: &[super::RunningGroup]) -> Self {
-        let deferred = resumed.and_then(|epoch| {
-            let started = &running.iter().find(|it| it.name == group.name)?.units;
-            Some((
-                epoch,
-                required_units(group)
-                    .into_iter()
-                    .filter(|unit| !started.contains(unit))
-                    .collect(),
-            ))
-        });
-        Self {
+        let mut tracker = Self {
             had_primary: state_file(&group.name, "led").exists(),
-            deferred,
             ..Self::default()
-        }
+        };
+        tracker.defer_additions(group, resumed, running);
+        tracker
+    }
+
+    /// Notes the units that the running term of `epoch` lacks.
+    pub fn defer_additions(
+        &mut self,
+        group: &Group,
+        epoch: Option<Epoch>,
+        running: &[super::RunningGroup],
+    ) {
+        let own = running.iter().find(|it| it.name == group.name);
+        self.deferred = epoch.zip(own).map(|(epoch, own)| {
+            let units = required_units(group).into_iter();
+            (epoch, units.filter(|it| !own.units.contains(it)).collect())
+        });
     }
 
     pub fn record(&mut self, found: Strays) {

@@ -1,4 +1,4 @@
-//! The D-Bus task: watches systemd units and publishes group state. While the bus is unavailable, the last known state
+//! The D-Bus task: watches systemd units. While the bus is unavailable, the last known state
 //! remains valid and the task keeps reconnecting.
 
 use super::subscription::Manager;
@@ -6,9 +6,8 @@ use super::{
     Outcome, Stopped, Watched, failures, restarts, services, standby, start_path, stop_commands,
     strays,
 };
-use hotspare_bus::lease1::{self, Lease1};
 use hotspare_core::GroupId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
@@ -20,47 +19,19 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Units watched per connection. The bus allows a connection 128 pending calls and 512 match rules.
 const UNITS_PER_CONNECTION: usize = 96;
 
-/// A request from the main loop to the D-Bus task.
-pub enum BusRequest {
-    /// Publish the state of the named group.
-    Publish(String, Lease1),
-    /// Check whether a unit of the primary role has failed.
-    CheckFailedUnits(GroupId),
-}
-
-/// Requests that are retained across reconnections.
-#[derive(Default)]
-struct PendingState {
-    /// The latest state of each group.
-    states: BTreeMap<String, Lease1>,
-    /// Groups that still need a check for failed units.
-    pending_checks: BTreeSet<GroupId>,
-}
-
-impl PendingState {
-    fn note(&mut self, request: BusRequest) {
-        match request {
-            BusRequest::Publish(name, state) => drop(self.states.insert(name, state)),
-            BusRequest::CheckFailedUnits(group) => drop(self.pending_checks.insert(group)),
-        }
-    }
-}
-
-/// Watches units and serves requests until the main loop exits.
-pub async fn run(watched: Vec<Watched>, mut requests: Receiver<BusRequest>) {
-    let mut known = PendingState::default();
-    loop {
-        if let Err(Stopped::Bus(error)) = connected(&watched, &mut requests, &mut known).await {
+/// Watches units until the main loop exits. It checks the groups that `requests` names for failed units.
+pub async fn run(watched: Vec<Watched>, mut requests: Receiver<GroupId>) -> Outcome {
+    let mut pending = BTreeSet::new();
+    while !requests.is_closed() {
+        if let Err(Stopped::Bus(error)) = connected(&watched, &mut requests, &mut pending).await {
             tracing::debug!("no bus: {error}");
         }
-        if requests.is_closed() {
-            return;
-        }
         tokio::time::sleep(RETRY).await;
-        while let Ok(request) = requests.try_recv() {
-            known.note(request);
+        while let Ok(group) = requests.try_recv() {
+            pending.insert(group);
         }
     }
+    Ok(())
 }
 
 /// Spreads unit watches over several bus connections.
@@ -83,37 +54,10 @@ impl ConnectionPool {
 
 async fn connected(
     watched: &[Watched],
-    requests: &mut Receiver<BusRequest>,
-    known: &mut PendingState,
+    requests: &mut Receiver<GroupId>,
+    pending: &mut BTreeSet<GroupId>,
 ) -> Outcome {
-    let connection = zbus::Connection::system().await?;
-    for group in watched {
-        connection
-            .object_server()
-            .at(
-                lease1::path(&group.config.name),
-                known
-                    .states
-                    .get(&group.config.name)
-                    .cloned()
-                    .unwrap_or_default(),
-            )
-            .await?;
-    }
-
-    let refused = |error: &zbus::Error| {
-        tracing::warn!(
-            "cannot acquire the D-Bus name {} yet: {error}",
-            lease1::NAME
-        )
-    };
-    tokio::spawn(hotspare_bus::own(
-        connection.clone(),
-        lease1::NAME.into(),
-        refused,
-    ));
-
-    let manager = Manager::new(&connection).await?;
+    let manager = Manager::new(&zbus::Connection::system().await?).await?;
     manager.subscribe().await?;
     let mut pool = ConnectionPool {
         manager: manager.clone(),
@@ -131,31 +75,18 @@ async fn connected(
     loop {
         // A group stays pending if the connection fails during its check.
         for group in watched {
-            if known.pending_checks.contains(&group.config.id) {
+            if pending.contains(&group.config.id) {
                 failures::check(&manager, group).await?;
-                known.pending_checks.remove(&group.config.id);
+                pending.remove(&group.config.id);
             }
         }
 
         let request = tokio::select! {
             Some(ended) = followers.join_next() => return ended.unwrap_or(Ok(())), // the connection is gone
+            () = manager.inner().connection().closed() => return Ok(()),
             request = requests.recv() => request,
         };
-        let Some(request) = request else {
-            return Ok(());
-        };
-        if let BusRequest::Publish(name, state) = &request {
-            let interface = connection
-                .object_server()
-                .interface::<_, Lease1>(lease1::path(name))
-                .await?;
-            interface
-                .get_mut()
-                .await
-                .update(state.clone(), interface.signal_emitter())
-                .await?;
-        }
-        known.note(request);
+        pending.insert(request.ok_or(Stopped::Closed)?);
     }
 }
 

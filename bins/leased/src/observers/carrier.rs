@@ -16,19 +16,19 @@ const DEBOUNCE_POLLS: usize = 4;
 pub async fn observe(groups: Vec<Watched>) -> Outcome {
     let interfaces = BTreeSet::from_iter(groups.iter().flat_map(|it| it.interfaces.clone()));
     let mut history = CarrierHistory::default();
-    let mut reported = BTreeSet::new();
+    let mut reported = None;
     loop {
         let down = interfaces
             .iter()
             .filter(|name| Link::query(name).is_ok_and(|link| !link.carrier));
         let down = history.record(down.cloned().collect());
-        if down != reported {
+        if let Some(down) = down.filter(|it| reported.as_ref() != Some(it)) {
             for group in &groups {
                 group
                     .report(GroupEvent::NoCarrier(&down & &group.interfaces))
                     .await?;
             }
-            reported = down;
+            reported = Some(down);
         }
         super::next_poll(POLL_INTERVAL).await;
     }
@@ -39,11 +39,11 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
 struct CarrierHistory(Vec<BTreeSet<String>>);
 
 impl CarrierHistory {
-    /// Adds a result and returns the interfaces that were down in every recent poll.
-    fn record(&mut self, found: BTreeSet<String>) -> BTreeSet<String> {
+    /// Adds a result and returns the interfaces that were down in every recent poll, once there are enough of those.
+    fn record(&mut self, found: BTreeSet<String>) -> Option<BTreeSet<String>> {
         self.0.push(found);
         if self.0.len() < DEBOUNCE_POLLS {
-            return BTreeSet::new();
+            return None;
         }
         let lasting = self
             .0
@@ -51,7 +51,7 @@ impl CarrierHistory {
             .skip(1)
             .fold(self.0[0].clone(), |lasting, found| &lasting & found);
         self.0.remove(0);
-        lasting
+        Some(lasting)
     }
 }
 
@@ -69,14 +69,15 @@ mod tests {
         };
         let mut history = CarrierHistory::default();
         for found in [&["eth0", "eth1"][..], &["eth1"], &["eth0", "eth1"]] {
-            assert_eq!(history.record(of(found)), of(&[]));
+            assert_eq!(history.record(of(found)), None);
         }
-        assert_eq!(history.record(of(&["eth0", "eth1"])), of(&["eth1"]));
-        assert_eq!(
-            history.record(of(&["eth0"])),
-            of(&["eth0"]).difference(&of(&["eth0"])).cloned().collect()
-        );
-        assert_eq!(history.record(of(&["eth0"])), of(&["eth0"]));
-        assert_eq!(history.record(of(&[])), of(&[]));
+        for (found, lasting) in [
+            (&["eth0", "eth1"][..], &["eth1"][..]),
+            (&["eth0"], &[]),
+            (&["eth0"], &["eth0"]),
+            (&[], &[]),
+        ] {
+            assert_eq!(history.record(of(found)), Some(of(lasting)));
+        }
     }
 }

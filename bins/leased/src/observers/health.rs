@@ -115,7 +115,12 @@ impl MonitorFile<'_> {
 
 /// Reports each group's health whenever it changes.
 pub async fn observe(groups: Vec<Watched>) -> Outcome {
-    let mut reported = vec![NodeHealth::default(); groups.len()];
+    let unknown = NodeHealth {
+        is_unchecked: true,
+        problem: "unknown".into(),
+        ..NodeHealth::default()
+    };
+    let mut reported = vec![unknown; groups.len()];
     let mut file = MonitorFile::new(Path::new(paths::FINDINGS_FILE), Instant::now());
     let mut results = DirectoryWatch::default();
     loop {

@@ -14,15 +14,14 @@ const REASONS_MAX: usize = 2;
 
 /// Reports the bad links to each group's voters and candidates whenever they change. It blocks.
 pub async fn observe(groups: Vec<Watched>, voters: Vec<String>) -> Outcome {
-    let mut reported = vec![Vec::new(); groups.len()];
-    while !groups.is_empty() {
+    let mut reported = vec![None; groups.len()];
+    while groups.iter().any(|it| it.is_current()) {
         clock::sleep_until(clock::now().next_turn(POLL_INTERVAL).boot);
         // Heartbeats are optional, and `hotspare status` reports a daemon that does not reply.
         let links = links::query(POLL_INTERVAL).unwrap_or_default();
         for (group, last) in groups.iter().zip(&mut reported) {
             let found = reasons(&links, &[&group.config.candidates[..], &voters].concat());
-            if found != *last {
-                last.clone_from(&found);
+            if last.replace(found.clone()).as_ref() != Some(&found) {
                 group.report(GroupEvent::BadLinks(found)).await?;
             }
         }

@@ -213,7 +213,14 @@ impl ScannedGroup {
     }
 }
 
-async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
+/// Reports the services of each group that make no progress.
+pub async fn observe(groups: Vec<(Watched, watch::Receiver<ScanRequest>)>) -> Outcome {
+    let mut groups = Vec::from_iter(groups.into_iter().map(|(watched, request)| ScannedGroup {
+        watched,
+        request,
+        services: BTreeMap::new(),
+        reported: Err(String::new()), // no scan has this result
+    }));
     let mut previous = Vec::new();
     let mut unix = UnixListeners::default();
     loop {
@@ -246,15 +253,4 @@ async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
             }
         }
     }
-}
-
-/// Starts to scan the given services of each group.
-pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<ScanRequest>)>) {
-    let groups = groups.map(|(watched, request)| ScannedGroup {
-        watched,
-        request,
-        services: BTreeMap::new(),
-        reported: Ok(Scan::default()),
-    });
-    tokio::spawn(observe(groups.collect()));
 }

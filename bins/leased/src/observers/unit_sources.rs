@@ -1,7 +1,6 @@
 //! Finds the groups whose loaded units were not generated from the active configuration.
 //!
-//! The generator reads the file, so a daemon-reload can load an edit that is never applied. For the same reason, the
-//! units can only be regenerated while the file has the active settings.
+//! That happens if the generator ran at boot before the node's state was mounted, or a daemon-reload has failed.
 
 use super::{Outcome, Watched};
 use crate::directory_watch::DirectoryWatch;
@@ -10,7 +9,7 @@ use hotspare_core::GroupId;
 use hotspare_ipc::strays::refresh_request;
 use hotspare_os::paths;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// Polling interval. The digests are on tmpfs.
@@ -37,7 +36,6 @@ struct OutdatedUnits {
     seen: BTreeSet<GroupId>,
     /// The groups that two consecutive polls have found. `hotspare apply` reloads systemd before this daemon.
     confirmed: BTreeSet<GroupId>,
-    has_requested: bool,
 }
 
 impl OutdatedUnits {
@@ -49,34 +47,14 @@ impl OutdatedUnits {
         self.confirmed = confirmed;
         changed
     }
-
-    /// Returns whether to request a reload. One that has not helped is not repeated.
-    fn needs_reload(&mut self, is_file_active: bool) -> bool {
-        let would_help = is_file_active && !self.confirmed.is_empty();
-        let had_requested = std::mem::replace(&mut self.has_requested, would_help);
-        would_help && !had_requested
-    }
-}
-
-/// Reads the file on another thread, because its disk may be stalled.
-/// Returns its digest if it has these `settings`.
-async fn equivalent_digest(file: PathBuf, settings: u64) -> Option<String> {
-    let config = tokio::task::spawn_blocking(move || {
-        hotspare_daemon::active_config::find(&file, hotspare_config::load).ok()
-    })
-    .await
-    .ok()??
-    .config;
-    (config.settings == settings).then(|| format!("{:016x}", config.digest))
 }
 
 /// Reports whether each group's units are outdated whenever that changes. `active` is the digest of the configuration
-/// that this daemon has loaded from `file`, and `settings` that of its settings.
-pub async fn observe(groups: Vec<Watched>, file: PathBuf, active: u64, settings: u64) -> Outcome {
+/// that this daemon has loaded.
+pub async fn observe(groups: Vec<Watched>, active: u64) -> Outcome {
     let _ = refresh_request().prepare(); // errors are logged on first use
     let mut outdated = OutdatedUnits::default();
-    // The digests of the texts that are known to have the active settings.
-    let mut equivalent = BTreeSet::from([format!("{active:016x}")]);
+    let active = format!("{active:016x}");
     let mut files = DirectoryWatch::default();
     loop {
         while outdated.seen.is_empty()
@@ -86,9 +64,7 @@ pub async fn observe(groups: Vec<Watched>, file: PathBuf, active: u64, settings:
         }
 
         let is_outdated = |name: &str| {
-            equivalent
-                .iter()
-                .all(|digest| has_other_source(Path::new(paths::UNIT_SOURCES), name, digest))
+            has_other_source(Path::new(paths::UNIT_SOURCES), name, &active)
                 && !is_left_to_gate(name)
         };
         let found = groups
@@ -104,14 +80,8 @@ pub async fn observe(groups: Vec<Watched>, file: PathBuf, active: u64, settings:
             }
         }
 
-        let of_file = if outdated.seen.is_empty() {
-            None
-        } else {
-            equivalent_digest(file.clone(), settings).await
-        };
-        let is_file_active = of_file.is_some();
-        equivalent.extend(of_file);
-        if outdated.needs_reload(is_file_active)
+        // A reload that has not helped is not repeated.
+        if !changed.is_disjoint(&outdated.confirmed)
             && let Err(error) = refresh_request().set()
         {
             tracing::error!("cannot trigger hotspare-refresh.service: {error}");
@@ -134,22 +104,15 @@ mod tests {
     }
 
     #[test]
-    fn outdated_units_are_reported_and_reloaded_once_the_edit_is_undone() {
+    fn outdated_units_are_reported_once_two_polls_have_found_them() {
         let web = || BTreeSet::from([GroupId::from_name("web")]);
         let mut outdated = OutdatedUnits::default();
         assert!(
             outdated.update(web()).is_empty(),
             "an apply may be in progress"
         );
-        assert!(!outdated.needs_reload(true));
         assert_eq!(outdated.update(web()), web());
-        assert!(
-            !outdated.needs_reload(false),
-            "a reload would load the edit"
-        );
         assert!(outdated.update(web()).is_empty());
-        assert!(outdated.needs_reload(true));
-        assert!(!outdated.needs_reload(true), "the reload has not helped");
         assert_eq!(outdated.update(BTreeSet::new()), web());
         assert!(outdated.confirmed.is_empty());
     }

@@ -61,6 +61,11 @@ impl WatchedGroup {
             .or(Err(Stopped::Closed))
     }
 
+    /// Returns whether the main loop still receives its observations.
+    pub fn is_current(&self) -> bool {
+        !self.events.is_closed()
+    }
+
     pub fn slice(&self) -> String {
         format!("cluster-{}.slice", self.config.name)
     }

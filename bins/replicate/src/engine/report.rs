@@ -24,12 +24,7 @@ impl Engine {
             {
                 self.answer(EngineReply::Status(Box::new(status)));
             }
-            self.publisher.send_if_modified(|old| {
-                *old != new && {
-                    *old = new;
-                    true
-                }
-            });
+            self.publisher.set([(self.name.clone(), new)]);
         }
     }
 

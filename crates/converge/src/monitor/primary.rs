@@ -4,7 +4,9 @@ use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, Wait};
 use crate::report::Progress;
 use crate::step::Plan;
-use crate::{Active, directories, gate, systemctl, volumes};
+use crate::trial::Trial;
+use crate::{Active, directories, gate, volumes};
+use hotspare_bus::jobs::Job;
 use hotspare_config::parts::{Parts, can_wait};
 use hotspare_config::{Address, BindMount, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
@@ -83,7 +85,7 @@ impl Monitor {
         let after = group.without(&held_back);
         let is_due = active::needs_restart(&running, &after) || generated.held_back != held_back;
         if status.paused && (is_due || decision.is_err()) {
-            return Ok(Outcome::Pending(Some(
+            return Ok(Outcome::Deferred(Some(
                 "the change waits for `hotspare resume`".into(),
             )));
         }
@@ -95,6 +97,7 @@ impl Monitor {
             establish(name, &generated.in_effect)?;
         }
         let is_on_trial = self.trial.advance(&running, generated)?;
+        self.breakage = find_breakage(round, &saved, &self.trial);
         obstacle.map_or(Ok(()), Err)?;
         match decision {
             Ok(_) if is_on_trial => self.settle(round, &running).map(|_| Outcome::Pending(None)),
@@ -117,8 +120,9 @@ impl Monitor {
             epoch: round.status.epoch,
             text: round.active.text.clone(),
             held_back: after.held_back.clone(),
+            is_reversible: round.active.can_undo_alone(),
         };
-        self.step = Some(plan.start(after)?);
+        self.step = Some((plan.start(after)?, round.active.config.digest));
         Ok(Outcome::Pending(Some(APPLYING.into())))
     }
 
@@ -136,10 +140,7 @@ impl Monitor {
         }
         // A switch that restarts no service has not recorded their versions.
         if round.spec.is_some() && running.mounts().next().is_some() {
-            systemctl::run(
-                "start --no-block --job-mode=fail",
-                &UnitNames(running).mount_check(),
-            )?;
+            Job::StartIfIdle.queue(&[&UnitNames(running).mount_check()])?;
         }
 
         for volume in group.volumes.iter().filter(|it| volumes::must_resize(it)) {
@@ -175,7 +176,7 @@ impl Monitor {
         self.report.config = 0;
         let peers = self.peers(&active.me, status);
         let Some(awaited) = peers.iter().find(|it| !it.is_gone) else {
-            systemctl::run("stop --no-block", &UnitNames(&running).primary())?;
+            Job::Stop.queue(&[&UnitNames(&running).primary()])?;
             return Ok(Outcome::Pending(None));
         };
 
@@ -189,15 +190,35 @@ impl Monitor {
                     &std::fs::read(file(name, "kdl")).reading(file(name, "kdl"))?,
                 ),
                 held_back: &parts | &generated.held_back,
+                is_reversible: false,
             };
-            self.step = Some(plan.start(&running)?);
+            self.step = Some((plan.start(&running)?, active.config.digest));
         }
         let text = format!(
             "the group has been removed here; deploy that to {} too",
             awaited.name
         );
-        Ok(Outcome::Pending(Some(text)))
+        Ok(Outcome::AwaitsNode(text))
     }
+}
+
+/// Describes a unit that has worked before the last change and has failed since, or an addition of that change that
+/// will not work. The next primary would fail on that.
+fn find_breakage(round: &Round, saved: &Deployed, trial: &Trial) -> Option<String> {
+    let known = round
+        .active
+        .previous
+        .as_ref()?
+        .config
+        .group(&round.group.name)?
+        .parts();
+    let added = trial
+        .hopeless
+        .iter()
+        .filter(|(part, _)| !known.contains(*part));
+    let restarted = trial.failed.intersection(&saved.restarted);
+    let unit = restarted.chain(added.map(|(_, unit)| unit)).next()?;
+    Some(format!("{unit} has failed (journalctl -u {unit})"))
 }
 
 /// Fails if a new volume cannot be created here, or would hide data that no import covers.
@@ -247,6 +268,7 @@ fn wait_for(round: &Round, wait: &Wait) -> Result<Outcome> {
     let text = wait.describe(setting);
     Ok(match wait {
         Wait::Choice(..) | Wait::Return(_) => Outcome::Blocked(text),
+        Wait::Switch(_) => Outcome::AwaitsNode(text),
         _ => Outcome::Pending(Some(text)),
     })
 }

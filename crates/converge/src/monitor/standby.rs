@@ -2,7 +2,8 @@
 
 use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, StandbyAction};
-use crate::{directories, systemctl, volumes};
+use crate::{directories, volumes};
+use hotspare_bus::jobs::{self, Job};
 use hotspare_cluster::retire;
 use hotspare_config::parts::Parts;
 use hotspare_ipc::Role;
@@ -44,9 +45,9 @@ impl Monitor {
                     volumes::create(volume, &situation.me, false)?;
                 }
                 establish(name, &(&generated.in_effect | &parts))?;
-                systemctl::daemon_reload()?;
+                jobs::daemon_reload()?;
                 let engines = new_volumes.iter().map(|it| volumes::engine(it));
-                systemctl::run_all("start --no-block", &Vec::from_iter(engines))?;
+                Job::Start.queue(&Vec::from_iter(engines))?;
             }
             StandbyAction::Prepare => {
                 let mut parts = generated.in_effect.clone();
@@ -63,8 +64,8 @@ impl Monitor {
                         );
                 }
                 establish(name, &parts)?;
-                systemctl::daemon_reload()?;
-                systemctl::run_all("stop", &running_with_dependents(&running))?;
+                jobs::daemon_reload()?;
+                Job::Stop.run(&running_with_dependents(&running))?;
             }
             StandbyAction::None if is_following => drop(self.rest_on_standby(round, &situation)?),
             StandbyAction::None => return self.rest_on_standby(round, &situation),
@@ -80,7 +81,7 @@ impl Monitor {
         // The generator cannot read the record while /var is not mounted.
         let storage = &situation.volumes | &situation.directories;
         if !storage.is_disjoint(&parts) {
-            systemctl::daemon_reload()?;
+            jobs::daemon_reload()?;
             return Ok(Outcome::Pending(None));
         }
         if parts != generated.in_effect {
@@ -89,13 +90,15 @@ impl Monitor {
                 let cleanups = group.without(&generated.held_back).volumes;
                 let cleanups = cleanups.iter().filter_map(|it| it.cleanup_unit());
                 let units = Vec::from_iter(group.standby_units.iter().cloned().chain(cleanups));
-                systemctl::run_all("start --no-block --job-mode=fail", &units)?;
+                Job::StartIfIdle.queue(&units)?;
             }
         }
 
         self.maintain_replicas(round)?;
         Ok(if situation.additions.is_empty() && self.report.has_grown {
             Outcome::Settled(None)
+        } else if self.report.has_grown {
+            Outcome::Deferred(None)
         } else {
             Outcome::Pending(None)
         })
@@ -103,6 +106,6 @@ impl Monitor {
 }
 
 fn running_additions(situation: &Situation) -> Vec<String> {
-    let units = situation.additions.iter().filter(|it| !it.contains(' '));
+    let units = hotspare_config::parts::units(&situation.additions);
     units.filter(|unit| is_running(unit)).cloned().collect()
 }

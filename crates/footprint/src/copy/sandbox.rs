@@ -3,6 +3,7 @@
 use super::installer::{self, Installer};
 use super::{ancestors, backup};
 use crate::{create_private_directory, state_file};
+use hotspare_bus::jobs;
 use hotspare_checks::Report;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
@@ -12,7 +13,7 @@ use hotspare_ipc::health::runs_here;
 use hotspare_node::node;
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
-use hotspare_os::{process, systemctl};
+use hotspare_os::process;
 use hotspare_protocol::footprint::Replacement;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -112,7 +113,7 @@ fn try_change(group: &Group, steps: Vec<Replacement>, check: Check) -> io::Resul
     };
     let backups = start(group, sandbox, &job)?;
     if has_units {
-        systemctl::daemon_reload()?;
+        jobs::daemon_reload()?;
     }
     if let Some(problem) = find_problems()?.difference(&before).next() {
         return Err(io::Error::other(problem.clone()));
@@ -133,7 +134,7 @@ pub fn undo(group: &Group) -> io::Result<()> {
     };
     start::<()>(group, confinement(group, &log.steps), &Job::Undo)?;
     if has_unit_files(&log.steps) {
-        systemctl::daemon_reload()?;
+        jobs::daemon_reload()?;
     }
     Ok(())
 }

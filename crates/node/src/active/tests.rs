@@ -12,7 +12,6 @@ const DIRECT_READERS: &[&str] = &[
     "bins/cli/src/commands/push.rs",
     "crates/agent/src/configuration.rs",
     "crates/agent/src/other_cluster.rs",
-    "crates/cluster/src/apply.rs",
     "crates/cluster/src/impact.rs",
     "crates/daemon/src/active_config.rs",
     "crates/daemon/src/clusters.rs",
@@ -22,6 +21,7 @@ const DIRECT_READERS: &[&str] = &[
     "crates/remote/src/hosts.rs",
     "crates/state/src/check.rs",
     "crates/state/src/locations.rs",
+    "crates/unit-jobs/src/keep.rs",
     "crates/unit-jobs/src/migrate.rs",
 ];
 
@@ -37,9 +37,13 @@ fn files(path: PathBuf) -> Vec<PathBuf> {
 
 /// Checks whether a statement calls or imports a function that ignores the last good copy.
 fn reads_directly(statement: &str) -> bool {
-    let has_fallback = ["active_config::find", "active_config::load"]
-        .iter()
-        .any(|name| statement.contains(name));
+    let has_fallback = [
+        "active_config::find",
+        "active_config::candidate",
+        "active_config::load",
+    ]
+    .iter()
+    .any(|name| statement.contains(name));
     statement.split("hotspare_config::").skip(1).any(|rest| {
         let count = if rest.starts_with('{') { usize::MAX } else { 1 };
         let mut names = rest
@@ -71,35 +75,4 @@ fn only_the_listed_modules_load_the_file_directly() {
         .map(|file| file.strip_prefix(&root).unwrap().to_str().unwrap())
         .collect();
     assert_eq!(found, DIRECT_READERS);
-}
-
-#[test]
-fn an_edit_counts_only_once_a_daemon_has_loaded_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let (file, copy) = (
-        directory.path().join("cluster.kdl"),
-        directory.path().join("last-good"),
-    );
-    let previous = super::previous_path(&file).unwrap();
-    let text = include_str!("../../../../kdl-examples/three-node.kdl");
-    let [oldest, old, edited] = [(&previous, 1), (&copy, 2), (&file, 3)].map(|(path, room)| {
-        std::fs::write(
-            path,
-            text.replace("node \"beta\"", &format!("node \"beta\" room={room}")),
-        )
-        .unwrap();
-        hotspare_config::load(path).unwrap()
-    });
-    for (loaded, room) in [
-        (oldest.digest, Some(1)),
-        (old.digest, Some(2)),
-        (edited.digest, Some(3)),
-        (0, None),
-    ] {
-        let config = super::applied_config(&file, &edited, &format!("{loaded:016x}"));
-        assert_eq!(
-            config.and_then(|config| config.node("beta").unwrap().room),
-            room
-        );
-    }
 }

@@ -21,4 +21,5 @@ while read -r mode name; do
         mv "/etc/$name.tmp" "/etc/$name"
     fi
 done < "$system/etc-entries"
+source "$system/after-etc"
 replace_link "$system" /run/current-system

@@ -44,6 +44,7 @@ add_unit() {
 
 ln -s "$systemd" systemd
 printf %s "$createUsers" > create-users
+printf %s "$afterEtc" > after-etc
 printf %s "$preSwitchChecks" > pre-switch-checks
 
 # systemd's own units are in /etc too. Their aliases stay relative links.

@@ -35,7 +35,7 @@ let
     pkgs.runCommand "nixos-system-${config.networking.hostName}"
       {
         inherit (config.environment) systemPackages;
-        inherit (config.system.build) createUsers;
+        inherit (config.system.build) afterEtc createUsers;
         docOutputs = builtins.catAttrs "doc" config.environment.systemPackages;
         systemd = config.systemd.package;
         systemdPackages = config.systemd.packages;

@@ -1,0 +1,112 @@
+//! Waits until a distributed configuration is in effect, cannot proceed, or has been undone.
+
+use crate::distribute::{Rollout, roll_back};
+use hotspare_daemon::say;
+use hotspare_ipc::activation::Progress;
+use hotspare_node::edit::parse;
+use hotspare_os::{prelude::*, wait};
+use hotspare_remote::NodeRequest;
+use std::time::Duration;
+
+/// A large import takes longer, and continues without the command.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Returns whether the nodes, each with this progress, will come no further by themselves.
+fn is_final(all: &[Progress], has_all_nodes: bool) -> bool {
+    match all.iter().max() {
+        Some(Progress::Undone(_)) => all.iter().all(|it| matches!(it, Progress::Undone(_))),
+        Some(Progress::Applying) => false,
+        Some(Progress::AwaitsNode(_)) => !has_all_nodes,
+        _ => true,
+    }
+}
+
+impl Rollout {
+    /// Fails unless the reachable nodes have done all that they can for `text`.
+    pub(crate) fn await_outcome(&self, text: &str) -> Result {
+        let config = parse(text)?;
+        let request = NodeRequest::Progress {
+            settings: config.settings,
+        };
+        let names = self.nodes.iter().map(|(name, _)| name);
+        let candidates = Vec::from_iter(names.filter(|it| config.groups_of(it).next().is_some()));
+        let ask = |name: &&String| match self.hosts.node(name).json(&request) {
+            Ok(progress) => progress,
+            Err(error) if error.unreachable => {
+                Some(Progress::Deferred(format!("{name} has become unreachable")))
+            }
+            Err(error) => Some(Progress::Deferred(format!(
+                "{name} does not report its progress: {}",
+                error.reason
+            ))),
+        };
+        let is_final = |all: &Vec<Progress>| is_final(all, self.unreachable.is_empty());
+        let all = wait::poll(
+            TIMEOUT,
+            300,
+            || candidates.iter().filter_map(ask).collect(),
+            is_final,
+        );
+
+        match all.iter().max() {
+            Some(Progress::Undone(why)) if is_final(&all) => {
+                // A witness does not learn of it, and the other files should not keep the edit.
+                let _locked = Rollout::begin(self.hosts, &config)?;
+                let rollback = roll_back(self.hosts, &Vec::from_iter(&self.nodes));
+                fail!(
+                    No,
+                    "the change was undone, because {why}\n{rollback}",
+                    help = "Correct the edit, and push it again."
+                )
+            }
+            Some(Progress::Undone(why)) => fail!(
+                No,
+                "only some nodes have undone the change; {why}",
+                help = "Run: hotspare status"
+            ),
+            Some(Progress::Failed(why)) => fail!(
+                No,
+                "all reachable nodes have the change, but it is not in effect: {why}"
+            ),
+            _ if !is_final(&all) => fail!(
+                TempFail,
+                "the change is still being applied",
+                help = "To wait for it, run: hotspare status --wait"
+            ),
+            Some(Progress::Deferred(why) | Progress::AwaitsNode(why)) => say!("pending: {why}"),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_ipc::activation::Rejection;
+
+    #[test]
+    fn a_command_waits_only_while_the_nodes_can_come_further() {
+        use Progress::*;
+        let undone = || {
+            Undone(Rejection {
+                settings: 1,
+                node: "alpha".into(),
+                reason: String::new(),
+            })
+        };
+        let text = String::new;
+        for (all, with_all_nodes, with_one_missing) in [
+            (vec![], true, true),
+            (vec![InEffect, Deferred(text())], true, true),
+            (vec![InEffect, Applying], false, false),
+            (vec![InEffect, AwaitsNode(text())], false, true),
+            (vec![Applying, Failed(text())], true, true),
+            (vec![InEffect, undone()], false, false),
+            (vec![undone(), undone()], true, true),
+        ] {
+            let found = (is_final(&all, true), is_final(&all, false));
+            assert_eq!(found, (with_all_nodes, with_one_missing), "{all:?}");
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Follows the active configuration as a whole: completes its activation, publishes its progress, and undoes it.
+
+use crate::active::Active;
+use crate::agreement::{Action, View};
+use crate::is_switching;
+use crate::monitor::Monitor;
+use hotspare_bus::config1::Config1;
+use hotspare_cluster::{apply, impact, machine};
+use hotspare_config::PATH;
+use hotspare_daemon::admission::Origin;
+use hotspare_daemon::{Priority, active_config, journal, message_id, say_error};
+use hotspare_ipc::NodeStatus;
+use hotspare_ipc::activation::{Progress, Published, Rejection};
+use hotspare_node::generations::{self, Generation, Lock};
+use hotspare_node::revisions;
+use hotspare_os::prelude::*;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// A lease client that has not loaded the configuration after this time will not do so by itself.
+const RELOAD_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub struct Owner {
+    active: Option<Active>,
+    monitors: BTreeMap<String, Monitor>,
+    state: State,
+    published: Published,
+}
+
+/// What applies to one activation.
+#[derive(Default)]
+struct State {
+    is_checked: bool,
+    /// Why this machine cannot run what NixOS has switched to.
+    problem: Option<String>,
+    is_settled: bool,
+    behind_since: Option<Instant>,
+    has_completed: bool,
+    /// Nothing is tried twice.
+    tried: Option<Action>,
+}
+
+impl Owner {
+    pub fn forget_groups(&mut self) {
+        self.monitors.clear();
+    }
+
+    pub fn poll(&mut self, status: &NodeStatus) {
+        self.refresh(&status.node);
+        let is_loaded = |it: &&Active| format!("{:016x}", it.config.digest) == status.config;
+        let loaded = self.active.as_ref().filter(is_loaded);
+        if let Some(active) = loaded.filter(|_| !self.state.is_checked && !is_switching()) {
+            self.state.is_checked = true;
+            self.state.problem = problem_after_switch(active);
+        }
+
+        let usable = loaded.filter(|_| self.state.is_checked && self.state.problem.is_none());
+        self.monitors
+            .retain(|name, _| status.groups.iter().any(|it| it.name == *name));
+        for group in &status.groups {
+            let monitor = self.monitors.entry(group.name.clone()).or_default();
+            monitor.poll(usable, &status.node, group);
+        }
+
+        let has_run = usable.is_some();
+        let result = if loaded.is_some() {
+            self.agree(status, has_run)
+        } else {
+            self.complete()
+        };
+        if let Err(failure) = result {
+            say_error!("hotspare: {failure}");
+        }
+    }
+
+    /// Describes the active configuration, and the last change, for the bus.
+    pub fn properties(&self) -> Option<Config1> {
+        let active = self.active.as_ref()?;
+        let is_file = |it: &Rejection| {
+            let file =
+                hotspare_node::active::file_text().and_then(|it| active_config::settings_of(&it));
+            file == Some(it.settings) && it.settings != active.config.settings
+        };
+        let progress = match &self.published.progress {
+            _ if self.published.activation != active.activation => Progress::Applying,
+            Progress::InEffect => Rejection::stored()
+                .filter(is_file)
+                .map_or(Progress::InEffect, Progress::Undone),
+            progress => progress.clone(),
+        };
+        let (state, pending) = match progress {
+            Progress::InEffect => ("in-effect", String::new()),
+            Progress::Applying => ("applying", String::new()),
+            Progress::Deferred(why) => ("deferred", why),
+            Progress::AwaitsNode(why) => ("awaits-node", why),
+            Progress::Failed(why) => ("failed", why),
+            Progress::Undone(why) => ("undone", why.to_string()),
+        };
+        Some(Config1 {
+            generation: format!("{:016x}", active.config.digest),
+            state: state.into(),
+            pending,
+        })
+    }
+
+    fn refresh(&mut self, me: &str) {
+        let old = self.active.take();
+        if old
+            .as_ref()
+            .is_some_and(|it| it.activation == generations::last_activation())
+        {
+            self.active = old;
+            return;
+        }
+        self.active = Active::load(me);
+        let is_same = old
+            .zip(self.active.as_ref())
+            .is_some_and(|(old, new)| old.text == new.text);
+        self.state = State {
+            is_settled: is_same && self.state.is_settled,
+            ..State::default()
+        };
+    }
+
+    /// Finishes an activation whose command was interrupted before it had reloaded the daemons.
+    fn complete(&mut self) -> Result {
+        let lock = Lock::try_acquire().filter(|_| !is_switching());
+        let (Some(lock), Some(file)) = (lock, active_config::submitted(PATH.as_ref())) else {
+            self.state.behind_since = None;
+            return Ok(());
+        };
+        let since = self.state.behind_since.get_or_insert_with(Instant::now);
+        if since.elapsed() < RELOAD_TIME || std::mem::replace(&mut self.state.has_completed, true) {
+            return Ok(());
+        }
+        apply::reload(&lock, &Generation::read(file)?.config)
+    }
+
+    fn agree(&mut self, status: &NodeStatus, has_run: bool) -> Result {
+        let Some(active) = &self.active else {
+            return Ok(());
+        };
+        self.state.behind_since = None;
+        let changed = self
+            .monitors
+            .iter()
+            .filter(|(name, _)| active.changes(name));
+        let mut progress = changed
+            .map(|(_, it)| it.progress.clone())
+            .max()
+            .unwrap_or(Progress::InEffect);
+        let age = active
+            .activation
+            .and_then(|it| it.elapsed().ok())
+            .unwrap_or_default();
+        for group in status.groups.iter().filter(|it| active.adds(&it.name)) {
+            let monitor = self.monitors.get_mut(&group.name);
+            progress = monitor
+                .map_or(Progress::InEffect, |it| it.first_start(group, age))
+                .max(progress);
+        }
+        if self.state.is_settled {
+            progress = Progress::InEffect;
+        } else if !has_run {
+            progress = Progress::Applying;
+        }
+        self.state.is_settled = progress == Progress::InEffect;
+
+        let view = self.view(active, status);
+        let stance = view.stance();
+        self.monitors
+            .values_mut()
+            .for_each(|it| it.stance = Some(stance.clone()));
+        let action = view
+            .decide()
+            .filter(|it| self.state.tried.as_ref() != Some(it));
+        if matches!(action, Some(Action::Undo(_))) {
+            progress = Progress::Applying;
+        }
+
+        let busy = view
+            .peers
+            .iter()
+            .filter(|(_, it)| it.as_ref().is_some_and(|it| !it.is_settled));
+        let published = Published {
+            activation: active.activation,
+            progress,
+            busy_peers: busy.map(|(node, _)| node.clone()).collect(),
+        };
+        if published != self.published && published.write().is_ok() {
+            self.published = published;
+        }
+        action.map_or(Ok(()), |action| self.act(action))
+    }
+
+    fn view(&self, active: &Active, status: &NodeStatus) -> View {
+        let mut peers = BTreeMap::new();
+        for group in &status.groups {
+            let all = self.monitors[&group.name].peers(&active.me, group);
+            for peer in all.into_iter().filter(|it| !it.is_gone) {
+                let known: &mut Option<_> = peers.entry(peer.name).or_default();
+                *known = known.take().or(peer.report.and_then(|it| it.stance));
+            }
+        }
+
+        let broken = self.monitors.values().find_map(|it| it.breakage.clone());
+        View {
+            me: active.me.clone(),
+            active: active.config.settings,
+            is_settled: self.state.is_settled,
+            previous: active.previous.as_ref().map(|it| it.config.settings),
+            is_reversible: active.can_undo(),
+            breakage: self
+                .state
+                .problem
+                .clone()
+                .or(broken.filter(|_| active.can_undo_alone())),
+            stored: Rejection::stored(),
+            peers: peers.into_iter().collect(),
+        }
+    }
+
+    /// Carries out `action`, unless a command is at work or has activated another configuration since the decision.
+    fn act(&mut self, action: Action) -> Result {
+        let is_current = |it: &&Active| it.activation == generations::last_activation();
+        let (Some(lock), Some(active)) =
+            (Lock::try_acquire(), self.active.as_ref().filter(is_current))
+        else {
+            return Ok(());
+        };
+        if action == Action::Commit {
+            return lock.commit();
+        }
+        let Some(_changes) = generations::lock_changes().ok().filter(|_| !is_switching()) else {
+            return Ok(());
+        };
+
+        self.state.tried = Some(action.clone());
+        self.state.problem = None;
+        let _ = revisions::record_active();
+        match (action, &active.previous) {
+            (Action::Undo(rejection), Some(previous)) => undo(&lock, previous, &rejection)?,
+            (Action::Resume(settings), _) => match Generation::read(PATH.as_ref()) {
+                Ok(file) if file.config.settings == settings => apply::submit(&lock, &file)?,
+                _ => {}
+            },
+            _ => {}
+        }
+        revisions::record_active().map(drop)
+    }
+}
+
+/// Checks the interfaces and addresses, which only exist once a NixOS switch has ended.
+fn problem_after_switch(active: &Active) -> Option<String> {
+    let previous = active.previous.as_ref()?;
+    if !hotspare_node::active::is_generated() || !active.can_undo_alone() {
+        return None;
+    }
+    machine::run(
+        machine::AFTER_SWITCH,
+        Some(&previous.config),
+        &active.config,
+    )
+    .into_iter()
+    .next()
+}
+
+fn undo(lock: &Lock, previous: &Generation, rejection: &Rejection) -> Result {
+    impact::check(previous, Origin::Rollout)?;
+    let message = format!("undoing the last change of the configuration, because {rejection}");
+    journal::record_now(
+        message_id::CONFIG_UNDONE,
+        Priority::Error,
+        message,
+        &[("REASON", rejection.to_string())],
+    );
+    rejection.store()?;
+    let result = apply::apply_generation(lock, previous);
+    lock.commit().and(result)
+}
