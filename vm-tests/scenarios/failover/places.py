@@ -33,7 +33,7 @@ for node in machines:
     node.succeed("sed -i 's/^node \"witness\"/& room=1/' /etc/hotspare/cluster.kdl; hotspare check")
 for node in (alpha, beta):
     node.succeed("hotspare apply")
-witness.succeed("systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat; systemctl enable --now hotspare-leased")
+witness.succeed("hotspare apply; systemctl enable --now hotspare-leased")
 
 with subtest("those that keep apart have a machine each, and one runs beside the one that it follows"):
     witness.wait_until_succeeds("systemctl is-active red green | grep -x active")

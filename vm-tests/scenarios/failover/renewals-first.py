@@ -5,6 +5,7 @@ import socket
 from contextlib import ExitStack, contextmanager
 
 import records
+from fixtures.hiccups import REPLACE_PROGRAM
 from fixtures.impairments import slow_voter_disk
 
 QUERIES = 60
@@ -41,9 +42,9 @@ beta.wait_until_succeeds("hotspare status")
 with subtest("a vote and a refused reload cause no blocking call"):
     with main_thread_calls("leased") as client_calls, main_thread_calls("arbiter") as voter_calls:
         alpha.succeed("hotspare-lease hold jobs --timeout 20 -- true")
-        alpha.succeed(f"echo nonsense >> /etc/hotspare/cluster.kdl; kill -HUP {pid_of('leased')}")
+        alpha.succeed(f"cp /run/hotspare-config/active /root; sed -i 's/alpha/gamma/g; /^node .gamma/s/key=...../key=\"AAAA/' /run/hotspare-config/active; kill -HUP {pid_of('leased')}")
         alpha.wait_until_succeeds("journalctl -u hotspare-leased -p err | grep 'reload failed'")
-        alpha.succeed("sed -i '$d' /etc/hotspare/cluster.kdl; systemctl daemon-reload")
+        alpha.succeed("cp /root/active /run/hotspare-config; systemctl daemon-reload")
         await_renewals(1)
     t.assertEqual([call for call in client_calls + voter_calls if BLOCKING.search(call)], [])
 
@@ -69,7 +70,7 @@ with subtest("voters renew while the register of another group waits for the dis
     alpha.fail("hotspare-lease hold jobs --timeout 2 -- true")
     await_renewals(2)
 
-with subtest("the lease client re-executes while systemd reloads and its notification queue is full"):
+with subtest("the lease client is reconfigured and re-executes while systemd reloads and its notification queue is full"):
     pid = pid_of("leased")
     generator = "/etc/systemd/system-generators/slow"
     alpha.succeed("mkdir -p /etc/systemd/system-generators")
@@ -82,6 +83,8 @@ with subtest("the lease client re-executes while systemd reloads and its notific
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sender:
                 sender.sendto(b"STATUS=busy", f"/proc/{alpha.leader}/root/run/systemd/notify")
     alpha.succeed(f"kill -HUP {pid}")
+    await_renewals(3)
+    alpha.succeed(REPLACE_PROGRAM, f"kill -HUP {pid}")
     await_renewals(3)
     alpha.succeed(f"rm {generator}; systemctl daemon-reload")
     await_renewals(1)

@@ -46,7 +46,7 @@ with subtest("two more groups are added to a running cluster: nothing moves"):
         node.succeed(f"echo {base64.b64encode(GROUPS.encode()).decode()} | base64 -d >> /etc/hotspare/cluster.kdl; hotspare check")
     for node in (alpha, beta):
         node.succeed("hotspare apply")
-    witness.succeed("systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat; systemctl enable --now hotspare-leased")
+    witness.succeed("hotspare apply; systemctl enable --now hotspare-leased")
     leads(beta, "db")
     leads(witness, "mail")
     t.assertEqual(pids(alpha, "nginx.service"), pid)

@@ -11,7 +11,11 @@ with Power(alpha, beta) as power:
     text = power.configure(alpha.succeed(f"cat {FILE}"))
     for node in (alpha, beta):
         node.copy_text(FILE, text)
-        node.succeed("hotspare check")
+        node.succeed("hotspare apply")
+
+    def use(configuration):
+        beta.copy_text(FILE, configuration)
+        beta.succeed("hotspare apply")
 
     with subtest("everything but the trigger is tried: a secret that is missing, a device that answers"):
         assert 'cannot read the credential "switch"' in beta.fail("hotspare-fence test 2>&1")
@@ -30,7 +34,7 @@ with Power(alpha, beta) as power:
 
     with subtest("a node that is heard is not off, whatever another machine's plug says, or an operator"):
         beta.copy_text("/etc/spare-plug", "test $1 != status || { echo off; exit 2; }\n")
-        beta.copy_text(FILE, text.replace(LINE % "alpha", 'fence "run" "/bin/sh" "/etc/spare-plug"'))
+        use(text.replace(LINE % "alpha", 'fence "run" "/bin/sh" "/etc/spare-plug"'))
         assert "controls another machine" in beta.fail("hotspare-fence off alpha 2>&1")
         assert "controls another machine" in beta.fail("hotspare-fence test alpha 2>&1")
         assert "Correct it, and run: hotspare-fence test alpha" in beta.fail("hotspare-fence off alpha 2>&1")
@@ -39,7 +43,7 @@ with Power(alpha, beta) as power:
         assert "alpha is not off: it is reachable over" in beta.fail("hotspare-fence confirm alpha --reason 'it looked so' 2>&1")
         beta.succeed("systemctl start hotspare-heartbeat")
         alpha.require_unit_state("cluster-up.service")
-        beta.copy_text(FILE, text)
+        use(text)
 
     with subtest("the primary is switched off, proven, and the other node leads"):
         said = beta.succeed("hotspare-fence off alpha")
@@ -55,7 +59,7 @@ with Power(alpha, beta) as power:
     with subtest("one device does not answer: the next level does it; then a reboot"):
         broken = text.replace(f'"{ADDRESS}:{PORT}"; option "plug" "alpha"', '"192.0.2.251:80"; option "plug" "alpha"')
         broken = broken.replace('link "198.51.100.1";', 'link "198.51.100.1"; fence "run" "/usr/local/sbin/outlet" "alpha" level=2;', 1)
-        beta.copy_text(FILE, broken)
+        use(broken)
         assert "does not answer" in beta.fail("hotspare-fence test alpha 2>&1")
         boot = alpha.succeed("cat /proc/sys/kernel/random/boot_id; systemctl show -p UserspaceTimestampMonotonic")
         assert "proof: power-off, level 2" in beta.succeed("hotspare-fence off alpha")

@@ -38,9 +38,9 @@ with subtest("a user without sudo is told that root is needed"):
     status, output = alpha.execute("runuser -u nobody -- hotspare push --dry-run")
     t.assertEqual(status, 77, output)
 
-with subtest("apply notices a configuration that the daemons cannot see"):
+with subtest("apply activates a file that the daemons cannot see"):
     beta.succeed(f"mv {FILE} /home/cluster.kdl; echo '// moved' >> /home/cluster.kdl; ln -s /home/cluster.kdl {FILE}")
-    t.assertIn("out of /home", beta.fail("hotspare apply", timeout=120))
+    beta.succeed("hotspare apply; cmp /home/cluster.kdl /run/hotspare-config/active", timeout=120)
     beta.succeed(f"rm {FILE}; sed '$d' /home/cluster.kdl > {FILE}; hotspare apply")
 
 with subtest("a changed host key is named"):

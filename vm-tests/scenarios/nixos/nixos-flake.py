@@ -9,7 +9,7 @@ CHANGES = """{
   services.hotspare.notify.services = [ "page.service" ];
   systemd.services.page = { serviceConfig.Type = "oneshot"; script = "echo $HOTSPARE_EVENT >> /run/pages"; };
 }"""
-WITHOUT_ALPHA = '{ lib, ... }: { services.hotspare.groups.default.candidates = lib.mkForce [ "beta" ]; }'
+WITHOUT_ALPHA = '{ lib, ... }: { services.hotspare.groups.default.candidates = lib.mkForce [ "beta" ]; services.hotspare.unrelatedUnits = [ "nginx.service" ]; }'
 WITH_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/var/lib/cache.img"; frontend = "socket"; }; }'
 nodes = (witness, alpha, beta)
 keys = testbed.generate_keys()

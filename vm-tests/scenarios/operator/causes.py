@@ -50,5 +50,5 @@ with subtest("a joining voter"):
 
 with subtest("another key"):
     key = witness.succeed("rm /etc/hotspare/node.key; hotspare keygen 2>/dev/null").strip()
-    witness.succeed(f"""sed -i '/^node .witness/s|key="[^"]*"|key="{key}"|' {FILE}; systemctl restart hotspare-arbiter""")
+    witness.succeed(f"""sed -i '/^node .witness/s|key="[^"]*"|key="{key}"|' {FILE}; hotspare apply --no-reload; systemctl restart hotspare-arbiter""")
     expect_cause("its keys differ")

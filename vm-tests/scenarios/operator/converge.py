@@ -35,6 +35,7 @@ size = ""
 for node in (alpha, beta, witness):
     (node.root / CONFIG[1:]).write_text(render())
     units = {f"etc/systemd/system/{name}.service": writer_unit(name) for name in ("wiki", "forum", "worker", "job")}
+    units["etc/systemd/system/helper.service"] = "[Service]\nExecStart=sleep infinity\n"
     units["etc/systemd/system/broken.service"] = "[Service]\nExecStart=/usr/bin/false\n"
     for path, text in (FILES | units).items():
         (node.root / path).parent.mkdir(parents=True, exist_ok=True)
@@ -44,35 +45,34 @@ wait_until_settled(alpha, beta, timeout=90)
 before = invocations(alpha, *UNTOUCHED)
 
 with subtest("a service, an address and a probe wait for the last candidate"):
-    lines += ['unit "worker.service"', 'address "192.0.2.101/24" interface="eth1"', 'probe "http" "http://127.0.0.1/who"']
+    lines += ['unit "helper.service"', 'address "192.0.2.101/24" interface="eth1"', 'probe "http" "http://127.0.0.1/who"']
     deploy(alpha, witness)
     waits_with("deployed to beta")
-    alpha.fail("systemctl is-active worker")
+    alpha.fail("systemctl is-active helper")
     deploy(beta)
-    for unit in ("worker.service", "cluster-probe-1.service"):
+    for unit in ("helper.service", "cluster-probe-1.service"):
         alpha.wait_for_unit(unit)
     client.wait_until_succeeds("curl -sf -m 1 192.0.2.101/who")
     wait_until_settled(alpha, beta)
 
 with subtest("removals wait for nobody, and an address that is renumbered keeps its connections"):
     client.succeed("systemd-run -q -u held -r bash -c 'exec 3<>/dev/tcp/192.0.2.101/80; until [ -e /run/go ]; do sleep 0.1; done; echo GET /who >&3; grep alpha <&3'")
-    lines[:] = [line for line in lines if not any(word in line for word in ("worker", "probe", "192.0.2.100"))]
+    lines[:] = [line for line in lines if not any(word in line for word in ("helper", "probe", "192.0.2.100"))]
     deploy(alpha)
-    alpha.wait_until_fails("systemctl is-active worker cluster-probe-1 cluster-address-2 || ip -o address | grep 192.0.2.100")
+    alpha.wait_until_fails("systemctl is-active helper cluster-probe-1 cluster-address-2 || ip -o address | grep 192.0.2.100")
     client.succeed("touch /run/go")
     client.wait_until_succeeds("systemctl show -P SubState held | grep -x exited")
     deploy(beta, witness)
     wait_until_settled(alpha, beta)
 
-with subtest("a new service and a new probe that do not work fail alone"):
+with subtest("a new service and a new probe that do not work are undone"):
     lines += ['unit "broken.service"', 'probe "tcp" "127.0.0.1:81"']
     deploy(alpha, beta, witness)
-    waits_with("broken.service has not worked")
-    alpha.fail("sleep 8; hotspare status")
+    for node in (alpha, beta):
+        node.wait_until_succeeds("(hotspare status || true) | grep 'does not work on alpha: broken.service has failed'")
     t.assertEqual(invocations(alpha, *UNTOUCHED), before)
     del lines[-2:]
     deploy(alpha, beta, witness)
-    alpha.succeed("systemctl reset-failed broken")
     wait_until_settled(alpha, beta)
 
 with subtest("a group is added, and stops cleanly when its voters lose it first"):

@@ -86,7 +86,7 @@ with subtest("no ssh, a small MTU, another file, a daemon that is off, a voter t
     doctor(beta, "warn firewall: the ports to and from alpha were not tested")
     beta.succeed("ip link set eth2 mtu 1200")
     doctor(beta, "eth2 (198.51.100.2) has an MTU of 1200")
-    beta.succeed("ip link set eth2 mtu 1500; sed -i '/^node .beta/s/ key=/ room=9&/' /etc/hotspare/cluster.kdl; systemctl restart hotspare-heartbeat")
+    beta.succeed("ip link set eth2 mtu 1500; sed -i '/^node .beta/s/ key=/ room=9&/' /etc/hotspare/cluster.kdl; hotspare apply --no-reload; systemctl restart hotspare-heartbeat")
     alpha.wait_until_succeeds("hotspare doctor | grep 'warn  configuration: differs on beta'")
     beta.succeed("systemctl stop hotspare-arbiter")
     doctor(beta, "bad daemon: hotspare-arbiter.service is not running: systemctl enable --now hotspare.target")

@@ -18,7 +18,7 @@ with subtest("a volume and a service that writes to it, by the words of the manu
         node.copy_text("/etc/systemd/system/writer.service", WRITER)
         node.succeed("truncate -s 64M /var/lib/data.img")
     alpha.succeed(r"""sed -i 's|^group .*|&\n    volume "data" { backing "/var/lib/data.img"; frontend "socket"; }\n    unit "writer.service"|' /etc/hotspare/cluster.kdl""")
-    alpha.succeed("hotspare push --yes", timeout=120)
+    t.assertIn("hotspare volume create data", alpha.fail("hotspare push --yes 2>&1", timeout=120))
     alpha.succeed("hotspare volume create data --first; systemctl start hotspare-replicate@data; systemctl start cluster-standby.target", timeout=60)
     beta.succeed("hotspare volume create data; systemctl start hotspare-replicate@data", timeout=60)
     wait_writes(alpha)

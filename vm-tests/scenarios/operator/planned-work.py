@@ -1,13 +1,15 @@
 # Planned work: a snapshot during a pause, a slow stop, maintenance with a following group, and a reboot that costs quorum.
 # lab-config: hold-down "1s"
+from fixtures.hiccups import REPLACE_PROGRAM
+
 GROUP = 'group "app" { candidates "alpha" "beta"; follows "default"; hold-down "1s"; unit "app.service"; }'
 UNITS = "/etc/systemd/system"
 
 
 def reload_successor_during_stop():
-    """Reloads alpha while beta's nginx is stopping, and then lets that stop end."""
+    """Upgrades alpha's lease client while beta's nginx is stopping, and then lets that stop end."""
     journal = f"journalctl -S {alpha.succeed('date +@%s.%6N').strip()} -u hotspare-leased"
-    alpha.succeed("systemctl kill -s HUP hotspare-leased")
+    alpha.succeed(REPLACE_PROGRAM, "systemctl kill -s HUP hotspare-leased")
     alpha.wait_until_succeeds(f"{journal} | grep 'default: delaying the reload'")
     beta.succeed("echo > /run/go")
     alpha.wait_until_succeeds(f"{journal} | grep 'default: resumed the lease'")

@@ -24,7 +24,7 @@ CHANGES = {
 
 
 def witness_digest():
-    return json.loads(witness.wait_until_succeeds("hotspare status --json 2>/dev/null"))[0]["config"]
+    return json.loads(witness.wait_until_succeeds("hotspare status 2>/dev/null"))[0]["config"]
 
 
 def assert_beta_runs(text, digest):
@@ -71,12 +71,14 @@ with subtest("a reboot keeps the admitted configuration"):
     beta.fail("systemctl is-active nginx")
     t.assertEqual(alpha.get_unit_property("cluster-lease.service", "InvocationID"), gate)
 
-with subtest("a harmless edit needs no command"):
+with subtest("a standalone witness follows a harmless edit by itself, and other nodes when it is applied"):
     harmless = good.replace('node "beta"', 'node "beta" room=9')
     witness.copy_text(FILE, harmless)
-    witness.wait_until_succeeds(f"hotspare status --json | jq -e '.[0].config != \"{admitted}\"'")
+    witness.wait_until_succeeds(f"hotspare status | jq -e '.[0].config != \"{admitted}\"'")
     beta.copy_text(FILE, harmless)
     beta.succeed(RESTART)
+    assert_beta_runs(good, admitted)
+    beta.succeed("hotspare apply")
     assert_beta_runs(harmless, witness_digest())
 
 with subtest("a command applies what a restart cannot check"):
@@ -85,5 +87,5 @@ with subtest("a command applies what a restart cannot check"):
     alpha.succeed("systemctl start cluster-standby.target cluster-standby@local.target")
     beta.copy_text(FILE, renamed)
     beta.wait_until_succeeds("hotspare push --force --dry-run", 60)
-    beta.succeed("hotspare push --force", RESTART, "test ! -e /run/hotspare-approved")
+    beta.succeed("hotspare push --force", RESTART)
     assert_beta_runs(renamed, witness_digest())

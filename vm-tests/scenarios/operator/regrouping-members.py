@@ -1,9 +1,9 @@
-# A member of a target stays on one node when restarts load a configuration in which another group lists it.
+# A member of a target stays on one node when the nodes switch to a configuration in which another group lists it.
 # lab-config: outage-budget "8s"; unit "app.target"
 # lab-slow: yes
 # lab-unhealthy: the unit files of the candidates differ
 FILE = "/etc/hotspare/cluster.kdl"
-RESTART = "systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat; systemctl try-restart hotspare-leased"
+RESTART = "hotspare apply --no-reload; systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat; systemctl try-restart hotspare-leased"
 WEB = 'group "web" { candidates "beta" "alpha"; unit "part.service"; outage-budget "8s"; }\n'
 RUNS = "pgrep -fx 'sleep 1006'"
 
@@ -26,7 +26,7 @@ with subtest("the new group waits while the old one runs the member"):
         node.copy_text(FILE, first + WEB)
         node.succeed(RESTART)
     alpha.copy_text(FILE, first + WEB)
-    alpha.succeed("systemctl restart hotspare-arbiter")
+    alpha.succeed("systemctl stop hotspare-converge; hotspare apply --no-reload; systemctl restart hotspare-arbiter")
     beta.wait_until_succeeds(f"{RUNS} || (hotspare status -v || true) | grep 'part.service is still in use by another group'", 40)
     beta.fail("hotspare switchover web --to beta")
     beta.fail(RUNS)

@@ -25,7 +25,7 @@ with subtest("the new group waits while the old one runs, although every voter h
     for node in (alpha, beta, witness):
         node.copy_text(FILE, second)
     t.assertIn("default will restart", alpha.succeed("hotspare apply --dry-run"))
-    alpha.succeed("systemctl restart hotspare-arbiter")
+    alpha.succeed("systemctl stop hotspare-converge; hotspare apply --no-reload; systemctl restart hotspare-arbiter")
     witness.succeed("hotspare apply")
     beta.succeed("hotspare apply")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'is still in use by another group'", 60)
@@ -108,5 +108,5 @@ with subtest("an implicit member does not also join a group of other nodes"):
     alpha.succeed("systemctl add-wants multi-user.target part.service")
     alpha.copy_text(FILE, current.replace("unknown.target", "part.service"))
     t.assertIn("part.service can run twice", alpha.fail("hotspare apply 2>&1"))
-    alpha.succeed("systemctl daemon-reload; systemctl restart hotspare-leased")
+    alpha.succeed(f"cp {FILE} /run/hotspare-config/active; systemctl daemon-reload; systemctl restart hotspare-leased")  # as a boot would
     alpha.wait_until_succeeds("grep 'part.service can run twice' /run/hotspare-gate/default.ungated")

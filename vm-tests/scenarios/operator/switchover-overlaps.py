@@ -1,5 +1,7 @@
 # A switchover reports its real result, and raises no false alarm, if it overlaps a change or a restart of a lease client.
 # lab-slow: yes
+from fixtures.hiccups import REPLACE_PROGRAM
+
 CONFIG = "/etc/hotspare/cluster.kdl"
 NODES = (alpha.root / CONFIG[1:]).read_text().split("group")[0]
 GROUP = 'candidates "alpha" "beta"; outage-budget "6s"; address "192.0.2.100/24" interface="eth1"; unit "nginx.service"; unit "worker.service"'
@@ -41,7 +43,7 @@ alpha.wait_for_unit("cluster-up.service")
 
 with subtest("a reload and a change wait for the switchover"):
     begin_slow_switchover(alpha, beta)
-    alpha.succeed("systemctl kill -s HUP hotspare-leased")
+    alpha.succeed(REPLACE_PROGRAM, "systemctl kill -s HUP hotspare-leased")
     alpha.wait_until_succeeds("journalctl -u hotspare-leased | grep 'delaying the reload'")
     for node in (witness, alpha, beta):
         node.succeed(f"sed -i s/6s/7s/ {CONFIG}")

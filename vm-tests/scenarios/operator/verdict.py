@@ -44,16 +44,16 @@ with subtest("the witness's disk is read-only"):
     wait_until_ok()
 
 with subtest("the witness does not list the standby as a candidate"):
-    witness.succeed(f"cp {FILE} /root/good.kdl", f"sed -i '/candidates/s/ \"beta\"//' {FILE}", "systemctl restart hotspare-arbiter")
+    witness.succeed(f"cp {FILE} /root/good.kdl", f"sed -i '/candidates/s/ \"beta\"//' {FILE}", "hotspare apply")
     expect_no_failover("witness would not vote for beta")
     t.assertIn("hotspare config sync", alpha.execute("hotspare status -v")[1])
-    witness.succeed(f"cp /root/good.kdl {FILE}", "systemctl restart hotspare-arbiter")
+    witness.succeed(f"cp /root/good.kdl {FILE}", "hotspare apply")
     wait_until_ok()
 
 with subtest("the witness has another outage budget"):
-    witness.succeed(f"sed -i '/outage-budget/s/4s/9s/' {FILE}", "systemctl restart hotspare-arbiter")
+    witness.succeed(f"sed -i '/outage-budget/s/4s/9s/' {FILE}", "hotspare apply")
     beta.wait_until_succeeds("(hotspare status || true) | grep 'reason: the voter witness runs with a longer'", timeout=60)
-    witness.succeed(f"cp /root/good.kdl {FILE}", "systemctl restart hotspare-arbiter")
+    witness.succeed(f"cp /root/good.kdl {FILE}", "hotspare apply")
     wait_until_ok()
 
 with subtest("a failed start check counts without the health monitor, and after a reboot"):

@@ -55,10 +55,10 @@ with subtest("a file that only root can read is refused before it is in force, a
     beta.succeed(f"chmod 644 {FILE}; hotspare check")
 
 with subtest("a file that a user can change is a finding, and its good copy is root's; one for the daemons alone has a copy, too"):
-    beta.succeed(f"echo >> {FILE}; chown nobody {FILE}; chmod 666 {FILE}; systemctl restart hotspare-keep; cmp {FILE} {GOOD}")
+    beta.succeed(f"echo >> {FILE}; chown nobody {FILE}; chmod 666 {FILE}; hotspare apply; cmp {FILE} {GOOD}")
     refused(beta, "hotspare doctor", 1, f"{FILE} belongs to nobody")
     t.assertEqual(beta.succeed(f"stat -c '%a %U' {GOOD}").strip(), "644 root")
-    beta.succeed(f"chown root:hotspare {FILE}; chmod 640 {FILE}; systemctl restart hotspare-keep")
+    beta.succeed(f"chown root:hotspare {FILE}; chmod 640 {FILE}; hotspare apply")
     beta.succeed(f"""jq -cRs '{{op: "install", recipient: {{}}, text: ., open: false}}' {FILE} | hotspare node | grep done""")  # the far end of `hotspare push`
     t.assertEqual(beta.succeed(f"stat -c '%a %U:%G' {FILE} {GOOD}"), "640 root:hotspare\n" * 2)
     beta.succeed(f"chown root:root {FILE}; chmod 644 {FILE}")

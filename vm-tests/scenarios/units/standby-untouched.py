@@ -103,14 +103,14 @@ with subtest("the standby boots with a wrong file and another host name: it says
     beta.succeed("cp /etc/hotspare/cluster.kdl /root/good.kdl; head -c 300000 /dev/urandom > /etc/hotspare/cluster.kdl; (echo btea > /etc/hostname) || true")
     beta.reboot()
     if beta.execute("test -e /run/current-system")[0] == 0:  # NixOS restores the file at boot, so only the daemons can start with it
-        beta.succeed(f"head -c 300000 /dev/urandom > /etc/hotspare/cluster.kdl; systemctl daemon-reload; systemctl restart {DAEMONS} hotspare-keep.service")
+        beta.succeed(f"head -c 300000 /dev/urandom > /etc/hotspare/cluster.kdl; rm /run/hotspare-config/active; systemctl daemon-reload; systemctl restart {DAEMONS} hotspare-keep.service")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
     nothing_moved()
     beta.succeed("(hotspare status -v || true) | grep 'pending: .*/etc/hotspare/cluster.kdl'")
     beta.succeed("(hotspare doctor || true) | grep 'BAD   configuration: /etc/hotspare/cluster.kdl is not active'")
     beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-keep | grep '/etc/hotspare/cluster.kdl is not active'")
-    beta.succeed("systemctl cat cluster-lease.service | grep -xE 'SourcePath=/(etc/hotspare|var/lib/hotspare-keep)/last-good'")
+    beta.succeed("systemctl cat cluster-lease.service | grep -xE 'SourcePath=/(.*/last-good|run/hotspare-config/active)'")
 
 with subtest("a drop-in of somebody else's keeps the service out of the slice: it ends with the lease all the same"):
     alpha.succeed("mkdir -p /run/systemd/system/nginx.service.d; printf '[Service]\\nSlice=system.slice\\n' > /run/systemd/system/nginx.service.d/60-elsewhere.conf")

@@ -46,7 +46,7 @@ with subtest("a lost node that has the file takes no part"):
     text = alpha.succeed("base64 -w0 /etc/hotspare/cluster.kdl")
     beta.start()
     beta.succeed(f"echo {text} | base64 -d > /etc/hotspare/cluster.kdl")
-    beta.execute("systemctl restart hotspare-leased hotspare-arbiter")
+    beta.execute("hotspare apply --no-reload; systemctl restart hotspare-leased hotspare-arbiter")
     beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'was declared lost and is excluded'")
     beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'was declared lost and is excluded'")
 
@@ -65,7 +65,7 @@ def come_back(node):
         if other.booted and other is not node:
             other.succeed("hotspare apply")
     # Its register is still the old one: it is not believed.
-    node.succeed("systemctl reset-failed; systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat")
+    node.succeed("systemctl reset-failed; hotspare apply; systemctl restart hotspare-arbiter hotspare-heartbeat")
     if node is not witness:
         node.succeed("systemctl restart hotspare-leased")
     refused(node, "hotspare force --vote", 75, "has not caught up")
