@@ -254,7 +254,10 @@ impl Owner {
 /// Checks the interfaces and addresses, which only exist once a NixOS switch has ended.
 fn problem_after_switch(active: &Active) -> Option<String> {
     let previous = active.previous.as_ref()?;
-    if !hotspare_node::active::is_generated() || !active.can_undo_alone() {
+    // After a boot, the interfaces may still be coming up.
+    let [booted, current] =
+        ["/run/booted-system", "/run/current-system"].map(|it| std::fs::canonicalize(it).ok());
+    if booted == current || !active.can_undo_alone() {
         return None;
     }
     machine::run(

@@ -42,9 +42,10 @@ fn submit(lock: &Lock, file: &Path) -> Result {
         "{} is being edited",
         file.display()
     );
+    let is_new = hotspare_node::active::last_applied().as_ref() != Some(&generation.config);
     lock.activate(file, &generation)?;
-    // The groups start with this configuration, so none of them has worked with the previous one.
-    if file == Path::new(hotspare_config::PATH) {
+    // The groups start with a new configuration, so none of them has worked with the previous one.
+    if is_new && file == Path::new(hotspare_config::PATH) {
         lock.commit()?;
     }
     Ok(())

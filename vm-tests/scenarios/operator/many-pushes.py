@@ -48,7 +48,7 @@ for node in (alpha, beta):
     node.succeed("systemctl daemon-reload")
 protected(alpha, beta)
 plain = alpha.succeed(f"cat {CONFIG}")
-end = plain.rindex("}")
+end = plain.index("\n}", plain.index('group "default"')) + 1
 daemons = [node.get_unit_property("hotspare-leased.service", "InvocationID") for node in (alpha, beta)]
 
 seconds = {"push": [], "switchover": []}

@@ -127,7 +127,11 @@ mod tests {
     #[test]
     fn only_what_the_sessions_and_leases_depend_on_needs_a_new_instance() {
         let head = include_str!("../../../../kdl-examples/three-node.kdl");
-        let before = format!("{head}\ngroup g {{ candidates alpha beta; unit a.service; }}");
+        let (nodes, _) = head.split_once("\ngroup ").unwrap();
+        let before = format!(
+            r#"{nodes}
+            group g {{ candidates alpha beta; address "192.0.2.9/24" interface=eth1; unit a.service; }}"#
+        );
         let added = |line: &str| format!("a.service; {line}");
         for (from, to, is_in_place) in [
             ("a.service", "b.service".to_owned(), true),
