@@ -199,7 +199,7 @@ pub fn blocked_at_boot(config: &Config, me: &str) -> Vec<String> {
 pub fn stop_former_units(config: &Config, me: &str) -> Result {
     let is_back = |unit: &String| config.groups_of(me).any(|it| it.units.contains(unit));
     let previous = hotspare_node::generations::Generation::previous();
-    let groups = Vec::from_iter(previous.iter().flat_map(|it| it.config.groups_of(me)));
+    let groups = Vec::from_iter(previous.iter().flat_map(|it| &it.config.groups));
     let members = membership::resolve(&LoadedUnits::default(), &groups).into_values();
     let mut former = Vec::from_iter(members.flat_map(|it| it.into_keys()));
     former.extend(groups.iter().flat_map(|it| it.units.clone()));

@@ -1,5 +1,6 @@
 # On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` outlasts boots, switches and rollbacks.
 # lab-slow: yes
+# lab-unhealthy: beta stays lost
 import re
 
 from cluster import REPO
