@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// The daemon runs unprivileged and can be restarted at any time: it resumes its leases without causing a failover. It
 /// starts the primary role only while the lease is held. Stopping services before the lease expires is the job of
 /// hotspare-gate. On SIGHUP, it loads the active configuration. It re-executes itself if its program, the nodes, or a
-/// group's timing or volumes have changed.
+/// group's timing, checks or volumes have changed.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-leased", version)]
 pub struct Args {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs the check until the lease client reloads or restarts. systemd then starts it with the current configuration.
+/// Runs the check until the lease client starts a new instance. systemd then starts it with the current configuration.
 pub fn watch(args: &Args, number: usize) -> Result<Exit> {
     // The first verdict needs one success or `fall` failures. `rise` applies to recovery.
     let mut tally = ProbeCounter::new(args.rise, args.fall);

@@ -64,12 +64,14 @@ fn node_settings(config: &Config) -> impl PartialEq + use<> {
     )
 }
 
-/// Returns what a group's state machine and the records of its data are built from.
+/// Returns what a group's state machine and the records of its data are built from. Its checks are included, because
+/// their programs restart when they lose their connection, and so is all of a group with a database adapter.
 fn group_settings(config: &Config, me: &Node, group: &Group) -> impl PartialEq + use<> {
     (
         lease_config(config, me, group),
         config.suspends(group),
-        group.replica.clone(),
+        group.replica.as_ref().map(|_| group.clone()),
+        (group.checks.clone(), group.uplinks.clone()),
         Vec::from_iter(group.volumes.iter().map(|it| it.id)),
     )
 }
@@ -158,6 +160,7 @@ mod tests {
                 added(r#"volume v { backing "/dev/v"; }"#),
                 false,
             ),
+            ("a.service", added(r#"check exec "/bin/true""#), false),
             ("alpha beta;", "beta alpha;".into(), false),
             (r#"node "beta""#, r#"node "beta" room=9"#.into(), false),
         ] {
