@@ -12,7 +12,7 @@ use args::Args;
 use hotspare_core::probe::{ProbeCounter, ProbeVerdict};
 use hotspare_daemon::{Priority, journal, message_id, notify, record, run};
 use hotspare_os::prelude::*;
-use hotspare_prober::check::{Kind, ask};
+use hotspare_prober::check::{CheckError, Kind, ask};
 use nix::errno::Errno;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub fn main() -> ExitCode {
         if args.once {
             return match ask(&args.kind, args.timeout) {
                 Ok(()) => Ok(Exit::Done),
-                Err(why) => Err(Failure::new(Exit::No, why)),
+                Err(why) => Err(Failure::new(Exit::No, why.to_string())),
             };
         }
 
@@ -88,7 +88,7 @@ fn watch(args: &Args) -> Result<Exit> {
                 notify::ready("healthy");
             }
             Some(ProbeVerdict::Down) => {
-                let why = result.err().unwrap_or_default();
+                let why = result.err().map(|it| it.to_string()).unwrap_or_default();
                 let message = format!("{group}: {probe} failed {fall} times in a row: {why}");
                 let fields = [("GROUP", group.clone()), ("PROBE", probe)];
                 record(
@@ -113,10 +113,10 @@ fn watch(args: &Args) -> Result<Exit> {
 }
 
 /// Tells a late answer from a wrong one and from none at all.
-fn classify(args: &Args, why: &str, took: Duration) -> Errno {
+fn classify(args: &Args, why: &CheckError, took: Duration) -> Errno {
     if took >= args.timeout * 9 / 10 {
         Errno::ETIMEDOUT
-    } else if why.starts_with("http status") || matches!(args.kind, Kind::Exec { .. }) {
+    } else if matches!(why, CheckError::WrongAnswer(_)) {
         Errno::EPROTO
     } else {
         Errno::ECONNREFUSED

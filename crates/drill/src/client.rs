@@ -104,7 +104,7 @@ pub fn default_target(group: &Group, port: Option<u16>) -> Option<String> {
 
 /// Sends one request.
 pub fn check_once(client: &Kind) -> Result<(), String> {
-    hotspare_prober::check::ask(client, TIMEOUT)
+    hotspare_prober::check::ask(client, TIMEOUT).map_err(|it| it.to_string())
 }
 
 /// Polls the target until `over` returns true.

@@ -50,10 +50,24 @@ fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
+/// Why a check has failed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum CheckError {
+    NoAnswer(String),
+    WrongAnswer(String),
+}
+
+impl std::fmt::Display for CheckError {
+    fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
+        let (Self::NoAnswer(text) | Self::WrongAnswer(text)) = self;
+        f.write_str(text)
+    }
+}
+
 /// Runs one check.
-pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
+pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), CheckError> {
     match kind {
-        Kind::Ping { address } => ping::ping(*address, timeout),
+        Kind::Ping { address } => ping::ping(*address, timeout).map_err(CheckError::NoAnswer),
         Kind::Http { url } => {
             // The certificate is not verified. It rarely names the local address, and if it has expired,
             // it has done so on every node, so that a failover would only take the service down.
@@ -74,14 +88,17 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
                 .call()
                 .map(drop)
                 .map_err(|error| match error {
-                    ureq::Error::Timeout(_) => timed_out(timeout),
-                    error => error.to_string(),
+                    ureq::Error::Timeout(_) => CheckError::NoAnswer(timed_out(timeout)),
+                    ureq::Error::StatusCode(_) => CheckError::WrongAnswer(error.to_string()),
+                    error => CheckError::NoAnswer(error.to_string()),
                 })
         }
         Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
             .map(drop)
-            .map_err(|error| error.to_string()),
-        Kind::Exec { program, arguments } => exec(program, arguments, timeout),
+            .map_err(|error| CheckError::NoAnswer(error.to_string())),
+        Kind::Exec { program, arguments } => {
+            exec(program, arguments, timeout).map_err(CheckError::WrongAnswer)
+        }
     }
 }
 
@@ -129,7 +146,7 @@ mod tests {
         let url = format!("http://{}/", silent.local_addr().unwrap());
         assert_eq!(
             ask(&Kind::Http { url }, Duration::from_millis(50)),
-            Err("timed out after 50 ms".into())
+            Err(CheckError::NoAnswer("timed out after 50 ms".into()))
         );
     }
 }
