@@ -6,6 +6,7 @@ use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::admission::{self, Facts, Origin, generated};
 use hotspare_daemon::say;
 use hotspare_daemon::{identity, permissions};
+use hotspare_ipc::deployment;
 use hotspare_node::active::{last_applied, voter_status_of};
 use hotspare_node::generations::Generation;
 use hotspare_node::{active, control, edit};
@@ -24,13 +25,24 @@ pub fn check(generation: &Generation, origin: Origin) -> Result<Vec<String>> {
         ]);
     };
 
-    let facts = Facts {
+    let mut facts = Facts {
         origin,
         is_generated: generation.is_generated,
         lease: control::status(control::call).map(|status| *status),
         voter: voter_status_of(&before.cluster),
         ..Facts::stored(Path::new(PATH), before, after)
     };
+    for group in before.groups_of(&facts.me) {
+        if facts
+            .affected_primary(group)
+            .is_some_and(|it| it != facts.me)
+        {
+            let volumes = deployment::in_effect(group).volumes;
+            facts
+                .open_volumes
+                .extend(volumes.into_iter().map(|it| it.name));
+        }
+    }
     if origin == Origin::Apply {
         super::reversal::check_local(before, after)?;
     }

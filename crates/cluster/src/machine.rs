@@ -5,7 +5,7 @@ use hotspare_address::{interface_index, kernel_name};
 use hotspare_config::ProbeKind;
 use hotspare_config::parts::other_state_directory;
 use hotspare_config::{Address, Config, Group, Mount, Volume};
-use hotspare_daemon::{cgroup, identity};
+use hotspare_daemon::{cgroup, identity, renumbering};
 use hotspare_ipc::activation::Rejection;
 use hotspare_ipc::gate_files::open_file;
 use hotspare_os::{files, mounts, prelude::*};
@@ -79,16 +79,15 @@ pub fn run(checks: &[Check], before: Option<&Config>, after: &Config) -> Vec<Str
 
 /// Lists the reasons why this machine cannot change to `after` on its own. NixOS has made a file that `is_generated`.
 pub fn problems(after: &Config, is_generated: bool) -> Vec<String> {
-    let checks = if is_generated {
-        BEFORE_SWITCH.into()
-    } else {
-        [PUSH, APPLY].concat()
-    };
-    run(
-        &checks,
-        hotspare_node::active::last_applied().as_ref(),
-        after,
-    )
+    let before = hotspare_node::active::last_applied();
+    if is_generated {
+        return run(BEFORE_SWITCH, before.as_ref(), after);
+    }
+    let mut lines = run(&[PUSH, APPLY].concat(), before.as_ref(), after);
+    if let (Some(before), Ok(me)) = (&before, identity::this_node(after, None)) {
+        lines.extend(renumbering::missing_link(before, after, &me.name));
+    }
+    lines
 }
 
 /// Fails if there are [`problems`], and records that for the other candidates, which then keep their configuration too.

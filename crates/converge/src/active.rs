@@ -1,12 +1,12 @@
 //! The active configuration, and whether the node could still return to the previous one.
 
 use hotspare_config::{Config, Group, PATH, decode, derived_lines};
-use hotspare_daemon::active_config;
+use hotspare_daemon::{active_config, renumbering};
 use hotspare_ipc::deployment::Deployed;
 use hotspare_ipc::gate_files::open_file;
 use hotspare_node::generations::{Generation, last_activation};
 use std::collections::BTreeSet;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 pub struct Active {
     pub config: Config,
@@ -41,6 +41,18 @@ impl Active {
         let previous = self.previous.as_ref();
         previous.is_some_and(|it| it.config.group(group).is_none())
             && self.config.group(group).is_some_and(|it| !it.is_lock())
+    }
+
+    /// Returns whether the lease client still uses links of the previous configuration.
+    pub fn has_former_links(&self) -> bool {
+        let previous = self.previous.as_ref();
+        previous.is_some_and(|it| renumbering::drops_links(&it.config, &self.config))
+    }
+
+    /// Returns the time since the activation.
+    pub fn age(&self) -> Duration {
+        let age = self.activation.and_then(|it| it.elapsed().ok());
+        age.unwrap_or_default()
     }
 
     /// Returns whether the change concerns only groups, and has put no data in another place on this node.

@@ -8,17 +8,20 @@ use hotspare_bus::config1::Config1;
 use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::PATH;
 use hotspare_daemon::admission::Origin;
+use hotspare_daemon::renumbering::missing_link;
 use hotspare_daemon::{Priority, active_config, journal, message_id, say_error};
 use hotspare_ipc::NodeStatus;
 use hotspare_ipc::activation::{Progress, Published, Rejection};
 use hotspare_node::generations::{self, Generation, Lock};
-use hotspare_node::revisions;
+use hotspare_node::{control, revisions};
 use hotspare_os::prelude::*;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// A lease client that has not loaded the configuration after this time will not do so by itself.
 const RELOAD_TIME: Duration = Duration::from_secs(10);
+/// After this time, the arbiter has reported every reachable node that has another configuration.
+const DIFFERENCE_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub struct Owner {
@@ -150,15 +153,16 @@ impl Owner {
             .map(|(_, it)| it.progress.clone())
             .max()
             .unwrap_or(Progress::InEffect);
-        let age = active
-            .activation
-            .and_then(|it| it.elapsed().ok())
-            .unwrap_or_default();
         for group in status.groups.iter().filter(|it| active.adds(&it.name)) {
             let monitor = self.monitors.get_mut(&group.name);
             progress = monitor
-                .map_or(Progress::InEffect, |it| it.first_start(group, age))
+                .map_or(Progress::InEffect, |it| it.first_start(group, active.age()))
                 .max(progress);
+        }
+        if let Some(previous) = &active.previous
+            && let Some(why) = missing_link(&previous.config, &active.config, &active.me)
+        {
+            progress = progress.max(Progress::Deferred(why));
         }
         if self.state.is_settled {
             progress = Progress::InEffect;
@@ -230,7 +234,7 @@ impl Owner {
             return Ok(());
         };
         if action == Action::Commit {
-            return lock.commit();
+            return commit(&lock, active);
         }
         let Some(_changes) = generations::lock_changes().ok().filter(|_| !is_switching()) else {
             return Ok(());
@@ -249,6 +253,22 @@ impl Owner {
         }
         revisions::record_active().map(drop)
     }
+}
+
+/// Forgets the previous configuration. Its links stay in use until no reachable voter can still depend on them.
+fn commit(lock: &Lock, active: &Active) -> Result {
+    if !active.has_former_links() {
+        return lock.commit();
+    }
+    let has_stragglers = || {
+        let voter = hotspare_node::active::voter_status();
+        voter.is_some_and(|it| !it.config_differs.is_empty())
+    };
+    if active.age() < DIFFERENCE_TIME || has_stragglers() {
+        return Ok(());
+    }
+    lock.commit()?;
+    control::reconfigure()
 }
 
 /// Checks the interfaces and addresses, which only exist once a NixOS switch has ended.

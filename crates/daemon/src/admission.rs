@@ -70,6 +70,8 @@ pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
     lines.extend(leases::endangered_holders(change));
     lines.extend(leases::voided_pins(change));
     lines.extend(leases::pair_mode(change));
+    let mut seen = BTreeSet::new();
+    lines.retain(|it| seen.insert(it.clone()));
     lines
 }
 

@@ -25,6 +25,7 @@ pub mod notify;
 pub mod permissions;
 pub mod registers;
 pub mod reload;
+pub mod renumbering;
 pub mod reset;
 pub mod resolver;
 pub mod routes;

@@ -83,7 +83,7 @@ impl Fingerprint {
     }
 }
 
-fn local_addresses() -> Values {
+pub(crate) fn local_addresses() -> Values {
     let addresses = nix::ifaddrs::getifaddrs()
         .into_iter()
         .flatten()

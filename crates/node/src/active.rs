@@ -1,14 +1,19 @@
 //! The configuration that the daemons are running with, and the changes that are still pending.
 
+use crate::generations::Generation;
 use hotspare_config::{Config, Group, PATH, decode};
 use hotspare_daemon::admission::{Facts, generated};
-use hotspare_daemon::{active_config, permissions};
+use hotspare_daemon::renumbering::missing_link;
+use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_ipc::activation::{Progress, Published, Rejection};
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_os::paths::GATES;
 use std::path::Path;
 use std::time::Duration;
+
+/// The file of the running NixOS generation.
+const GENERATED: &str = "/etc/static/hotspare/cluster.kdl";
 
 /// Returns the configuration with the `digest` of a running daemon, which may not have followed a change yet.
 pub fn loaded_config(digest: &str) -> Option<Config> {
@@ -92,10 +97,10 @@ pub fn describe_differences(
     (!known.is_empty()).then(|| format!("{PATH} differs on {names}; {}", sync_advice()))
 }
 
-/// Checks whether NixOS generates the configuration.
+/// Checks whether NixOS generates the configuration, even if `hotspare force` has replaced the file.
 #[must_use]
 pub fn is_generated() -> bool {
-    generated::is_generated(Path::new(PATH))
+    Path::new(GENERATED).exists() || generated::is_generated(Path::new(PATH))
 }
 
 /// Says how the nodes get the same configuration. NixOS refuses the command that does it elsewhere.
@@ -126,7 +131,7 @@ pub fn load_file() -> Result<Config, String> {
 
 /// Lists the options that the running NixOS generation lacks, after `hotspare force` has replaced its file.
 pub(crate) fn missing_options(config: &Config) -> Option<String> {
-    let file = std::fs::canonicalize("/etc/static/hotspare/cluster.kdl").ok()?;
+    let file = std::fs::canonicalize(GENERATED).ok()?;
     let is_hidden =
         hotspare_os::mounts::read().is_ok_and(|all| all.iter().any(|it| it.target == file));
     let system = hotspare_config::load(&file).ok().filter(|_| !is_hidden);
@@ -151,12 +156,19 @@ pub fn pending(
     };
     let mut lines = Vec::from_iter(missing_options(&config));
     if config.settings != loaded.settings {
-        lines.push(format!(
-            "{PATH} has changed; run `hotspare push` to activate it on all nodes (without SSH or on NixOS: hotspare apply)"
-        ));
+        let action = match is_generated() {
+            true => "run `hotspare apply` to activate it",
+            false => {
+                "run `hotspare push` to activate it on all nodes (without SSH: hotspare apply)"
+            }
+        };
+        lines.push(format!("{PATH} has changed; {action}"));
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));
     lines.extend(removed_groups(&config));
+    if let (Some(previous), Ok(me)) = (Generation::previous(), identity::this_node(loaded, None)) {
+        lines.extend(missing_link(&previous.config, loaded, &me.name));
+    }
     let unfinished = config
         .unfinished_voter_change()
         .map(|change| change.stage.as_str());

@@ -63,7 +63,7 @@ fn load() -> Result<Config> {
 
 /// Describes how `nodes` get the decision.
 fn deployment_advice(nodes: &str) -> String {
-    if Path::new("/etc/static/hotspare/cluster.kdl").exists() {
+    if hotspare_node::active::is_generated() {
         let nodes = nodes.replace("other ", ""); // this node's own options change too
         format!("Set these options for {nodes} and run `nixos-rebuild switch` there")
     } else {

@@ -1,6 +1,8 @@
 //! Finds out why a node does not answer, so that status blames power or network only if nothing else explains it.
 
-use super::assessment::{START_ARBITER, START_DAEMONS, missing_arbiter, missing_lease_client};
+use super::assessment::{
+    START_ARBITER, START_DAEMONS, advice, missing_arbiter, missing_lease_client,
+};
 use super::snapshot::Snapshot;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::datagrams::Port;
@@ -85,7 +87,9 @@ fn from_report(name: &str, reason: &Reason) -> Absence {
         }
         Cause::ConfigDiffers => {
             format!(
-                "if {name} was reinstalled, run `hotspare replace-node {name}`; otherwise, `hotspare config sync`"
+                "if {name} was reinstalled, {}; otherwise, {}",
+                advice::replace_node(name),
+                advice::sync_config()
             )
         }
         _ => format!("on {name}, run `hotspare status`"),

@@ -150,7 +150,7 @@ fn assess_group<'a>(
             finding
                 .reasons
                 .push(format!("{} running with another configuration", are(&mismatched)).into());
-            finding.actions.insert(0, advice::SYNC_CONFIG.into());
+            finding.actions.insert(0, advice::sync_config().into());
         }
     }
 

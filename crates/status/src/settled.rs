@@ -30,9 +30,8 @@ fn ensure_nothing_is_pending(snapshot: &Snapshot) -> Result {
     match active::progress(snapshot.config.settings) {
         None => return Ok(()),
         Some(Progress::InEffect) => {}
-        Some(Progress::Deferred(why) | Progress::AwaitsNode(why) | Progress::Failed(why)) => {
-            fail!(TempFail, "{why}")
-        }
+        Some(Progress::Deferred(why) | Progress::AwaitsNode(why)) => fail!(TempFail, "{why}"),
+        Some(Progress::Failed(why)) => fail!(No, "{why}"),
         Some(_) => fail!(TempFail, "the configuration is still being applied"),
     }
     let busy = Published::read().unwrap_or_default().busy_peers;

@@ -214,7 +214,7 @@ fn a_refused_change_is_refused_on_every_path() {
             running(edit(PLAIN, r#""alpha" "beta";"#, r#""beta";"#)),
         ),
         (
-            "stop cluster-primary@g.target",
+            "systemctl start cluster-standby@g.target",
             serving(edit(VOLUME, r#""v""#, r#""w""#)),
         ),
     ] {

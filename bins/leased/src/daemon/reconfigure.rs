@@ -7,7 +7,7 @@ use super::main_loop::Shutdown;
 use super::{Daemon, Placement};
 use crate::group::{GroupDriver, RunningGroup, deployment, lease_config};
 use hotspare_config::{Config, Group, Node};
-use hotspare_daemon::{active_config, clock, identity, reload};
+use hotspare_daemon::{active_config, clock, identity, reload, renumbering};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, paths};
 use hotspare_wire::HandshakeParameters;
@@ -23,10 +23,14 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    pub fn new(config: Config, node: Option<&str>) -> Result<Self> {
+    pub fn new(mut config: Config, node: Option<&str>) -> Result<Self> {
+        let me = identity::this_node(&config, node)?.clone();
+        if let Ok(previous) = hotspare_config::load(paths::PREVIOUS.as_ref()) {
+            renumbering::keep_former_links(&previous, &mut config);
+        }
         let running = RunningGroup::find_all(&config);
         Ok(Self {
-            me: identity::this_node(&config, node)?.clone(),
+            me,
             handshake: identity::handshake_parameters(&config),
             config: deployment::as_deployed(config, &running),
             running,

@@ -1,5 +1,6 @@
 //! Refuses the changes after which a group could run on outdated data, or without its data.
 
+use super::leases::stop_first;
 use super::{Change, Origin, local_data, needs_command};
 use crate::{identity, registers};
 use hotspare_config::{Group, Volume};
@@ -9,7 +10,7 @@ use hotspare_core::voter_change::ChangeStage;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_ipc::GroupStatus;
 
-/// Refuses the removal of a volume that is in use here. The state of its other replicas could no longer be recorded.
+/// Refuses the removal of a volume that is in use. The state of its other replicas could no longer be recorded.
 #[must_use]
 pub fn volume_in_use(change: &Change) -> Option<String> {
     let Change {
@@ -21,18 +22,17 @@ pub fn volume_in_use(change: &Change) -> Option<String> {
         .open_volumes
         .iter()
         .find(|name| after.volume(name).is_none())?;
-    let group = before.volume(served).map(|(group, _)| group);
-    let [primary, standby] = ["cluster-primary", "cluster-standby"].map(|stem| {
-        group.map_or_else(
-            || format!("{stem}@GROUP.target"),
-            |group| group.unit_name(stem, "target"),
-        )
-    });
+    let keep = if facts.is_generated {
+        "restore its options, and follow \"Move state to other storage\" in nixos-services.md"
+            .into()
+    } else {
+        format!("undo the edit and run: hotspare volume remove {served}")
+    };
+    let stop = before.volume(served).map(|(group, _)| stop_first(group));
     Some(format!(
-        "cannot remove volume \"{served}\": it is in use on this node\nTo keep its data, undo the edit and run: \
-             hotspare volume remove {served}\nTo rename it or continue without it, apply the configuration on the other \
-             nodes, then run here:\n  systemctl stop {primary} hotspare-volume@{served} && hotspare \
-             apply && systemctl start {standby}"
+        "cannot remove volume \"{served}\" while its group runs\nTo keep its data, {keep}\nTo rename it or continue \
+         without it, stop the group first. {}",
+        stop.unwrap_or_default()
     ))
 }
 

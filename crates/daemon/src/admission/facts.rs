@@ -1,7 +1,7 @@
 //! Gathers the state of a node on which the admission of a configuration depends.
 
 use crate::{identity, registers};
-use hotspare_config::{Config, PATH};
+use hotspare_config::{Config, Group, PATH};
 use hotspare_core::LeaseRecord;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{GroupStatus, NodeStatus, Role, pin_file};
@@ -33,6 +33,7 @@ pub struct Facts {
     pub lease: Option<NodeStatus>,
     pub voter: Option<ClusterStatus>,
     pub open_gates: Vec<String>,
+    /// The volumes that are in use here, or on an [affected primary](Facts::affected_primary).
     pub open_volumes: Vec<String>,
     /// Whether each group has a stored promise to a pinned primary.
     pub promises: BTreeMap<String, std::io::Result<bool>>,
@@ -86,6 +87,19 @@ impl Facts {
             || self.open_gates.iter().any(|name| name == group),
             |status| status.role == Role::Primary,
         )
+    }
+
+    /// Returns the primary of `group` if it is this node, or if it is about to get the same change. In that case both
+    /// must refuse it, or the group would lose its standby. A rollout asks the primary itself.
+    #[must_use]
+    pub fn affected_primary(&self, group: &Group) -> Option<&str> {
+        if self.is_primary(&group.name) {
+            return Some(&self.me);
+        }
+        let differing = &self.voter.as_ref()?.config_differs;
+        let holder = self.holder(&group.name)?;
+        let is_alike = holder != self.me && differing.iter().all(|it| it != holder);
+        (self.origin == Origin::Apply && is_alike && !group.is_lock()).then_some(holder)
     }
 
     pub(super) fn group(&self, name: &str) -> Option<&GroupStatus> {

@@ -7,31 +7,25 @@ use hotspare_ipc::status::voter::ClusterStatus;
 use std::collections::BTreeSet;
 
 pub(super) fn disrupted_primaries(change: &Change) -> Vec<String> {
-    let groups = change.before.groups_of(&change.facts.me);
+    let groups = change.before.groups.iter();
     groups
-        .filter(|group| change.facts.is_primary(&group.name))
-        .filter_map(|group| disruption(change, group))
+        .filter_map(|group| disruption(change, group, change.facts.affected_primary(group)?))
         .collect()
 }
 
-fn disruption(change: &Change, group: &Group) -> Option<String> {
-    let Change {
-        before,
-        after,
-        facts,
-    } = *change;
-    let me = &facts.me;
+fn disruption(change: &Change, group: &Group, primary: &str) -> Option<String> {
+    let Change { before, after, .. } = *change;
     let name = &group.name;
-    let stop_first = |verb: &str| {
+    let refuse = |verb: &str| {
+        let help = stop_first(group);
         Some(format!(
-            "cannot {verb} group {name} while it runs on this node\nStop it here with `hotspare pause && \
-             systemctl start {}`, repeat the change, and run `hotspare resume`.",
-            group.unit_name("cluster-standby", "target")
+            "cannot {verb} group {name} while it runs on {primary}\n{help}"
         ))
     };
+    let key = |config: &Config| config.node(primary).map(|it| it.key);
 
     match after.group(name) {
-        _ if after.is_lost(me) => None,
+        _ if after.is_lost(primary) => None,
         None if group.is_lock() => Some(format!(
             "cannot remove the lock {name} while this node holds it\nEnd its job first."
         )),
@@ -40,33 +34,28 @@ fn disruption(change: &Change, group: &Group) -> Option<String> {
             .iter()
             .any(|it| it.from == *name) =>
         {
-            stop_first("rename")
+            refuse("rename")
         }
         None => None,
         Some(new) if new.is_lock() && !group.is_lock() => {
-            stop_first("remove the last unit or address of")
+            refuse("remove the last unit or address of")
         }
-        Some(new) if !new.candidates.contains(me) => Some(format!(
-            "{me} is primary for {name} but would not be a candidate of {name}\nRun this first: hotspare switchover {name}"
+        Some(new) if new.candidates.iter().all(|it| it != primary) => Some(format!(
+            "{primary} is primary for {name} but would not be a candidate of {name}\nRun this first: hotspare switchover {name}"
         )),
-        Some(_) => Some(format!(
-            "it changes {}, which would disconnect this node while it is primary for {name}\nRun this first: \
-             hotspare switchover {name}",
-            changed_identity(before, after, me)?
-        )),
+        Some(_) if before.cluster != after.cluster => refuse("rename the cluster of"),
+        Some(_) if before.port != after.port => refuse("change the cluster port of"),
+        Some(_) => (key(before) != key(after)).then(|| holder_is_replaced(primary, name)),
     }
 }
 
-fn changed_identity(before: &Config, after: &Config, me: &str) -> Option<String> {
-    let (old, new) = before.node(me).zip(after.node(me))?;
-    if before.cluster != after.cluster {
-        Some("the cluster name".into())
-    } else if before.port != after.port {
-        Some("the cluster port".into())
-    } else {
-        (old.key != new.key || old.links != new.links)
-            .then(|| format!("the key or the links of \"{me}\""))
-    }
+/// Explains how to make a change that needs `group` stopped.
+pub(super) fn stop_first(group: &Group) -> String {
+    format!(
+        "To stop the group, run `hotspare pause && systemctl start {}` on its primary. Then repeat the change on every \
+         node, and run `hotspare resume`.",
+        group.unit_name("cluster-standby", "target")
+    )
 }
 
 pub(super) fn renamed_cluster(change: &Change) -> Option<String> {

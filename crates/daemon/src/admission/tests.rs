@@ -50,29 +50,60 @@ fn refused(text: &str, primary_for: &[&str]) -> String {
     refusals(&read(THREE), &read(text), &facts).join("; ")
 }
 
+/// Returns what `beta` says to `text` while alpha is primary.
+fn refused_on_standby(text: &str, origin: Origin, differing: &[&str]) -> String {
+    let group = VoterGroup {
+        name: "default".into(),
+        state: VotingState::Voting(VoterRecord {
+            holder: Some("alpha".into()),
+            ..VoterRecord::default()
+        }),
+        reports: vec![],
+        served_ms: None,
+        reachability: None,
+    };
+    let voter = ClusterStatus {
+        groups: vec![group],
+        config_differs: differing.iter().map(|it| (*it).into()).collect(),
+        ..ClusterStatus::default()
+    };
+    let facts = Facts {
+        origin,
+        me: "beta".into(),
+        voter: Some(voter),
+        ..Facts::default()
+    };
+    refusals(&read(THREE), &read(text), &facts).join("; ")
+}
+
 #[test]
-fn disruptive_changes_are_refused_on_the_primary() {
-    for (from, to, why) in [
-        (
-            "cluster \"shop\"",
-            "cluster \"shop\" port=7500",
-            "cluster port",
-        ),
-        ("192.0.2.1\"", "192.0.2.9\"", "the links"),
+fn a_standby_refuses_what_its_primary_would_refuse() {
+    for (from, to, help) in [
+        ("\"shop\"", "\"shop\" port=7500", "hotspare pause"),
+        ("group \"default\"", "group \"web\"", "hotspare pause"),
         (
             "candidates \"alpha\" \"beta\"",
             "candidates \"beta\"",
-            "not be a candidate",
+            "hotspare switchover",
         ),
-        ("cluster \"shop\"", "cluster \"other\"", "cluster name"),
     ] {
         let changed = THREE.replace(from, to);
-        assert_ne!(changed, THREE);
         let line = refused(&changed, &["default"]);
-        assert!(line.contains(why), "{to}: {line:?}");
-        assert!(line.contains("hotspare switchover"), "{line:?}");
-        assert_eq!(refused(&changed, &[]), "", "{to} is allowed on a standby");
+        assert!(line.contains(help), "{to}: {line:?}");
+        assert_eq!(refused_on_standby(&changed, Origin::Apply, &[]), line);
+
+        assert_eq!(refused(&changed, &[]), "", "the group is stopped");
+        let catching_up = refused_on_standby(&changed, Origin::Apply, &["alpha"]);
+        assert_eq!(catching_up, "");
+        assert_eq!(refused_on_standby(&changed, Origin::Rollout, &[]), "");
     }
+}
+
+#[test]
+fn a_primary_accepts_other_links() {
+    let changed = THREE.replace("192.0.2.1\"", "192.0.2.9\"");
+    assert_ne!(changed, THREE);
+    assert_eq!(refused(&changed, &["default"]), "");
 }
 
 #[test]

@@ -9,9 +9,17 @@ use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_ipc::NodeStatus;
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 
-/// The fix for a configuration whose voters cannot be applied.
-const HELP: &str =
-    "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md.";
+/// Returns the fix for a configuration whose voters cannot be applied.
+fn help(change: &Change) -> &'static str {
+    match change.facts.is_generated {
+        true => {
+            "Deploy the stages of services.hotspare.voterChange (see \"Change the voters\" in nixos.md)."
+        }
+        false => {
+            "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md."
+        }
+    }
+}
 
 pub(super) fn withdrawn_override(change: &Change) -> Vec<String> {
     let Change { before, after, .. } = *change;
@@ -67,9 +75,10 @@ pub fn unsafe_list(change: &Change) -> Option<String> {
     let is_safe = is_safe_voter_change(&old, &new, after) || ends_joint_stage(before, after);
     (!is_safe && !is_rejoining(change)).then(|| {
         format!(
-            "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{HELP}",
+            "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{}",
             old.join(", "),
-            new.join(", ")
+            new.join(", "),
+            help(change)
         )
     })
 }
@@ -84,7 +93,10 @@ pub(super) fn other_generation(change: &Change) -> Option<String> {
         before.voters == after.voters && voter_list(before).digest() != voter_list(after).digest();
 
     (differs && !becomes_joint && !change.is_override() && !is_rejoining(change)).then(|| {
-        format!("it changes the `generation` of the voters, which would cost quorum\n{HELP}")
+        format!(
+            "it changes the `generation` of the voters, which would cost quorum\n{}",
+            help(change)
+        )
     })
 }
 

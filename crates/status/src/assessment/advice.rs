@@ -8,10 +8,40 @@ use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Subcause};
 use hotspare_node::active;
 
-pub const SYNC_CONFIG: &str = "run `hotspare config sync --yes` (without SSH or on NixOS: apply the newest configuration on every node)";
-
 /// Begins the action for a paused group without a primary.
 pub const RESUME: &str = "run `hotspare resume`";
+
+/// Says how the nodes get the newest configuration. NixOS refuses the commands that distribute it, here and below.
+pub fn sync_config() -> &'static str {
+    match active::is_generated() {
+        true => "deploy the newest configuration to every node",
+        false => "run `hotspare config sync --yes`",
+    }
+}
+
+/// Says how a reinstalled machine takes the place of `node`.
+pub fn replace_node(node: &str) -> String {
+    match active::is_generated() {
+        true => format!(
+            "put its new key in services.hotspare.nodes.{node}.key, and deploy that to every node"
+        ),
+        false => format!("run `hotspare replace-node {node} --yes`"),
+    }
+}
+
+pub fn add_candidate(group: &str) -> String {
+    match active::is_generated() {
+        true => format!("add a second node to services.hotspare.groups.{group}.candidates"),
+        false => "add a second candidate (see `hotspare add-node --help`)".into(),
+    }
+}
+
+pub fn add_voters() -> &'static str {
+    match active::is_generated() {
+        true => "use three voters (see services.hotspare.voterChange)",
+        false => "use three voters (see `hotspare voters --help`)",
+    }
+}
 
 pub fn run_doctor(node: &str) -> String {
     format!("on {node}, run `hotspare doctor`")
@@ -112,13 +142,17 @@ pub fn restore_lost_node(config: &Config) -> Option<String> {
             "to restore the vote of {node}, run `hotspare force {flag}`"
         ));
     }
+    let by_hand = match config.is_lost(&node) {
+        true => format!("hotspare force --back {node}"),
+        false => "hotspare force --vote".into(),
+    };
+    let command = match active::is_generated() {
+        true => format!("run `{by_hand}`, and deploy the options that it prints"),
+        false => format!("{} (without SSH: {by_hand})", replace_node(&node)),
+    };
     Some(match config.is_lost(&node) {
-        true => format!(
-            "reinstall {node}, then run `hotspare replace-node {node} --yes` (without SSH or on NixOS: hotspare force --back {node})"
-        ),
-        false => format!(
-            "to restore the vote of {node}, run `hotspare replace-node {node} --yes` (without SSH or on NixOS: hotspare force --vote)"
-        ),
+        true => format!("reinstall {node}, then {command}"),
+        false => format!("to restore the vote of {node}, {command}"),
     })
 }
 
@@ -132,12 +166,12 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         )];
         if config.forced.is_some() {
             actions.push(format!(
-                "if {name} is running, it may have missed an override: run `hotspare \
-                 config sync --yes`"
+                "if {name} is running, it may have missed an override: {}",
+                sync_config()
             ));
             actions.push(format!(
-                "if {name} is gone for good, reinstall it, then run `hotspare \
-                 replace-node {name} --yes`"
+                "if {name} is gone for good, reinstall it, then {}",
+                replace_node(name)
             ));
         }
         return actions;
@@ -178,6 +212,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             Cause::LinkQuality => {
                 "check the cable, switch port and interface errors (ip -s link)".into()
             }
+            Cause::SlowDisk if active::is_generated() => "check the disk, or replace it with a blank one".into(),
             Cause::SlowDisk => "check the disk, or replace it (see `hotspare volume replace-disk \
                 --help`)"
                 .into(),
@@ -205,11 +240,14 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         .iter()
         .filter(|it| has_bad_replica(node) && (config.forced.is_some() || it.abandon.is_some()));
     let rebuild = volumes.map(|volume| {
+        let volume = &volume.name;
+        let how = match active::is_generated() {
+            true => "follow \"Recreate a replica\" in without-ssh.md".into(),
+            false => format!("run `hotspare volume replace-disk {volume} {name} --overwrite --yes`"),
+        };
         format!(
-            "if the replica on {name} is missing or refused, erase and rebuild \
-             it: run `hotspare volume replace-disk {} {name} --overwrite --yes`; \
-             writes that only this replica has may be lost",
-            volume.name
+            "if the replica on {name} is missing or refused, erase and rebuild it: {how}; writes that only this \
+             replica has may be lost"
         )
     });
     let log = node.failed.as_ref().map(|failed| {

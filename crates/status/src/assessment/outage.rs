@@ -69,11 +69,10 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Di
         actions[0] += ", and run `hotspare status` there";
     }
     if config.forced.is_some() {
-        actions.push(
-            "if a running node has missed an override, run `hotspare config sync \
-             --yes`"
-                .into(),
-        );
+        actions.push(format!(
+            "if a running node has missed an override, {}",
+            advice::sync_config()
+        ));
     }
     if config.fence_votes()
         && reachable.contains(me)
@@ -151,7 +150,8 @@ pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
 
     let replace = |name: &String| {
         format!(
-            "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`; data that exists only there is lost"
+            "if {name} is gone for good, reinstall it, then {}; data that exists only there is lost",
+            advice::replace_node(name)
         )
     };
     finding

@@ -68,7 +68,7 @@ fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> 
         ) {
             (Some(action), _) => vec![action],
             (None, Some(node)) => local_data::advice(state.group, node).to_vec(),
-            (None, None) => vec!["add a second candidate (see `hotspare add-node --help`)".into()],
+            (None, None) => vec![advice::add_candidate(&state.group.name)],
         },
     };
     finding!(
@@ -93,8 +93,7 @@ pub fn explain(
 
     match obstacle {
         Obstacle::TooFewVoters => {
-            let action = advice::restore_lost_node(config)
-                .unwrap_or("use three voters (see `hotspare voters --help`)".into());
+            let action = advice::restore_lost_node(config).unwrap_or(advice::add_voters().into());
             finding!(
                 TooFewVoters,
                 "no failover: {runs}, and there is no majority without it"
