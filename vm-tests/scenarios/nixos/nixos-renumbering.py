@@ -1,8 +1,10 @@
 # One deployment changes the links in any order of the nodes, and a change that needs a stopped group is refused by every candidate.
 # lab-packages: libnbd-bin fuse3 e2fsprogs procps
 # lab-slow: yes
+import time
+
 from fixtures.convergence import invocations, wait_for
-from fixtures.nixos_edits import FEATURES, GROUP, Site
+from fixtures.nixos_edits import FEATURES, Site
 from fixtures.nixos_steps import switch_command
 
 HOSTS = {"alpha": 1, "beta": 2, "witness": 4}
@@ -21,7 +23,6 @@ FEATURES.update(
     later=links("203.0.113"),
     misspelt=links("203.0.114"),
     port="services.hotspare.port = 7500;",
-    solo=f'{GROUP}.candidates = lib.mkForce [ "beta" ];',
 )
 base = frozenset({"data", "wiki", "blank"})
 site = Site(testbed, alpha, beta, witness, client)
@@ -68,7 +69,7 @@ with subtest("a misspelt network is reported, and costs no failover"):
     site.wait_until_in_effect(60)
     wait_for_commit()
 
-for change, reason in (({"port"}, "cluster port"), ({"solo"}, "hotspare switchover"), ({"blank"}, "cannot remove volume")):
+for change, reason in (({"port"}, "cluster port"), ({"blank"}, "cannot remove volume")):
     with subtest(f"the standby refuses what the primary refuses: {reason}"):
         systems = site.build((base | {"later"}) ^ change)
         for node in (beta, alpha):

@@ -98,7 +98,7 @@ with subtest("a takeover completes an interrupted change, and a returning node k
 
     def entries():
         request = json.dumps({"op": "footprint", "recipient": {}, "group": "default", "act": {"action": "list"}})
-        return json.loads(json.loads(alpha.succeed(f"echo '{request}' | hotspare node"))["text"])["entries"]
+        return json.loads(json.loads(alpha.succeed(f"echo '{request}' | hotspare node 2>/dev/null"))["text"])["entries"]
 
     beta.succeed("systemctl stop hotspare-footprint; echo 4 > /etc/shop/a")
     old = entries()

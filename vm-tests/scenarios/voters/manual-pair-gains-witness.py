@@ -17,7 +17,7 @@ witness.succeed("systemctl reset-failed")
 
 alpha.succeed("hotspare voters alpha beta witness", timeout=300)
 
-reply = witness.succeed('echo \'{"recipient":{},"op":"voter-status"}\' | hotspare node')
+reply = witness.succeed('echo \'{"recipient":{},"op":"voter-status"}\' | hotspare node 2>/dev/null')
 record = next(it for it in json.loads(json.loads(reply)["text"])["groups"] if it["name"] == "default")
 t.assertEqual((record["epoch"], sorted(record["copies"])), (1, ["alpha", "beta"]))
 t.assertNotIn("failover", alpha.succeed("cat /etc/hotspare/cluster.kdl"))

@@ -27,7 +27,7 @@ with Power(alpha, beta) as power:
 
     alpha.succeed("hotspare voters alpha beta witness", timeout=300)
 
-    reply = witness.succeed("echo '{\"recipient\":{},\"op\":\"voter-status\"}' | hotspare node")
+    reply = witness.succeed("echo '{\"recipient\":{},\"op\":\"voter-status\"}' | hotspare node 2>/dev/null")
     record = next(it for it in json.loads(json.loads(reply)["text"])["groups"] if it["name"] == "default")
     t.assertEqual((record["epoch"], sorted(record["copies"])), (1, ["alpha", "beta"]))
     t.assertEqual((alpha.lives, beta.lives), (1, 1))

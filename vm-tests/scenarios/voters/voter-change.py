@@ -23,7 +23,7 @@ def interrupt(node, watched, condition):
 
 def register(node, group):
     """Returns the state of a group at the node's voter."""
-    reply = node.succeed("echo '{\"recipient\":{},\"op\":\"voter-status\"}' | hotspare node")
+    reply = node.succeed("echo '{\"recipient\":{},\"op\":\"voter-status\"}' | hotspare node 2>/dev/null")
     return next(it for it in json.loads(json.loads(reply)["text"])["groups"] if it["name"] == group)
 
 
