@@ -84,9 +84,9 @@ class NixosCluster(Cluster):
         exec(compile(extensions.read_text(), str(extensions), "exec"), scope)  # noqa: S102
         return scope
 
-    def generate_keys(self, path: str = "etc/hotspare/node.key") -> dict[str, str]:
+    def generate_keys(self, path: str = "etc/hotspare/node.key", names: tuple[str, ...] = NODES) -> dict[str, str]:
         """Creates each node's private key before its first boot, and returns the public keys."""
-        return {name: sh(str(self.debian / "usr/bin/hotspare"), "keygen", "--out", str(self.machines[name].root / path)).strip() for name in NODES}
+        return {name: sh(str(self.debian / "usr/bin/hotspare"), "keygen", "--out", str(self.machines[name].root / path)).strip() for name in names}
 
     def install(self, systems: dict[str, str]) -> None:
         """Makes each machine boot its system. A virtual machine sees only what was built before its first boot."""

@@ -24,6 +24,7 @@ use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Priority, clock, identity, message_id, record};
 use hotspare_ipc::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VotingState};
+use hotspare_ipc::status::voter_changes::ChangeReports;
 use hotspare_ipc::status::voter_problems::VoterProblems;
 use hotspare_os::prelude::*;
 use hotspare_reachability::{HostNetwork, Monitor};
@@ -58,6 +59,7 @@ pub struct ClusterVoter {
     monitors: BTreeMap<GroupId, Monitor>,
     differences: ConfigDifferences,
     problems: VoterProblems,
+    changes: ChangeReports,
     /// When the configuration's digest is next announced, on the boot clock.
     next_announcement: u64,
     /// The last announcement was made before this voter had joined.
@@ -137,6 +139,7 @@ impl ClusterVoter {
             monitors,
             differences: ConfigDifferences::default(),
             problems: VoterProblems::default(),
+            changes: ChangeReports::default(),
             next_announcement: 0,
             was_joining: false,
             to_disks: Vec::new(),
@@ -397,6 +400,9 @@ impl ClusterVoter {
             needed_by: self.needed_by(now),
             voter_problems: self
                 .problems
+                .current(now, |node| self.config.node_name(node)),
+            voter_changes: self
+                .changes
                 .current(now, |node| self.config.node_name(node)),
             versions: identity::versions(&self.config, &self.me, [&self.clients, &self.peers]),
             quorum_disks: self

@@ -70,7 +70,7 @@ pub fn main() -> ExitCode {
 }
 
 fn status(file: &Path) -> Result<ClusterStatus> {
-    let cluster = active_config::find(file, hotspare_config::load)?
+    let cluster = active_config::find(file, active_config::parse)?
         .config
         .cluster;
     let status = voter::query(&cluster, Duration::from_secs(2)).map_err(|error| error.to_string());

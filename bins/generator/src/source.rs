@@ -3,7 +3,7 @@
 //! A child process parses each text first. It is killed if it takes too long, and a crash does not affect the generator.
 
 use hotspare_config::{Config, limits};
-use hotspare_daemon::active_config::truncate_error;
+use hotspare_daemon::active_config::{truncate_error, with_records};
 use hotspare_daemon::permissions;
 use hotspare_os::cmd;
 use hotspare_os::files;
@@ -35,6 +35,10 @@ impl ConfigLoader {
             return Ok(config.clone());
         }
         validate_in_child(file, &text)?;
+        let text = match file == Path::new(hotspare_config::PATH) {
+            true => with_records(text),
+            false => text,
+        };
         let config = Rc::new(
             hotspare_config::load_from(file, &text).map_err(|error| truncate_error(&error))?,
         );

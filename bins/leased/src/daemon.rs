@@ -22,6 +22,7 @@ use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{clock, identity};
+use hotspare_ipc::status::voter_changes::ChangeReports;
 use hotspare_ipc::status::voter_problems::VoterProblems;
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
@@ -53,6 +54,7 @@ pub struct Daemon {
     round_trips: round_trips::RoundTrips,
     recoveries: crate::services::requests::RecoveryRequests,
     voter_problems: VoterProblems,
+    voter_changes: ChangeReports,
     sweeps: sweep::Schedule,
     files: crate::directory_watch::DirectoryWatch,
     /// The groups for which this node is a stable primary.
@@ -103,6 +105,7 @@ impl Daemon {
             round_trips: round_trips::RoundTrips::default(),
             recoveries: Default::default(),
             voter_problems: VoterProblems::default(),
+            voter_changes: ChangeReports::default(),
             sweeps: Default::default(),
             files: Default::default(),
             primary: Default::default(),

@@ -132,10 +132,13 @@ fn save_edit(text: &str) -> Result {
     let Ok(bytes) = hotspare_config::read(path) else {
         return Ok(());
     };
-    let edit = hotspare_config::decode(&bytes);
+    let edit = active::file_text().unwrap_or_default();
     if edit != text
         && edit != active::text()
-        && hotspare_config::read_as_standard_kdl(path).ok().as_deref() != Some(text)
+        && hotspare_daemon::active_config::read_as_standard_kdl(path)
+            .ok()
+            .as_deref()
+            != Some(text)
     {
         files::write(CONFIG_REPLACED, &bytes, 0o600)?;
         say!("{PATH} had changes that were not applied; they are saved in {CONFIG_REPLACED}");

@@ -23,7 +23,7 @@ use std::path::Path;
 
 /// Handles `request` for the cluster in `file`. `of_machine` gets the requests that do not depend on a cluster.
 pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<NodeReply> {
-    let config = active_config::find(file, hotspare_config::load)
+    let config = active_config::find(file, active_config::parse)
         .ok()
         .map(|found| found.config);
     let voter = config

@@ -5,7 +5,7 @@ use crate::machine;
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::admission::{self, Facts, Origin, generated};
 use hotspare_daemon::say;
-use hotspare_daemon::{identity, permissions};
+use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_ipc::deployment;
 use hotspare_node::active::{last_applied, voter_status_of};
 use hotspare_node::generations::Generation;
@@ -67,10 +67,14 @@ pub fn check(generation: &Generation, origin: Origin) -> Result<Vec<String>> {
 ///
 /// Fails with [`Exit::No`] if the change is refused, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
-    let generation = Generation::read(file)?;
+    let mut generation = Generation::read(file)?;
+    if origin == Origin::Apply {
+        let text = active_config::with_records(generation.text.clone());
+        generation = generation.with_text(text)?;
+    }
     hotspare_checks::locations::ensure_safe(&generation.config)?;
     if generation.is_generated
-        && let Some(options) = lacks_only_overrides(file, &generation.config)
+        && let Some(options) = lacks_only_overrides(file, &generation)
     {
         // The switch may proceed, and leaves the active configuration alone.
         say!("pending: {options}");
@@ -91,13 +95,14 @@ pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
 }
 
 /// Returns the missing options if they are all that distinguishes `file` from the active configuration.
-fn lacks_only_overrides(file: &Path, after: &Config) -> Option<String> {
+fn lacks_only_overrides(file: &Path, generation: &Generation) -> Option<String> {
+    let after = &generation.config;
     let before = &last_applied()?;
     let options =
         generated::missing_options(before, Some(after), &Facts::stored(file, before, after))?;
 
     let old = without_overrides(&active::text()).ok()?;
-    let new = without_overrides(&hotspare_config::read_as_standard_kdl(file).ok()?).ok()?;
+    let new = without_overrides(&hotspare_config::decode(&generation.text)).ok()?;
     (old.settings == new.settings && old.groups == new.groups).then_some(options)
 }
 

@@ -51,7 +51,7 @@ pub use hotspare_core::quorum_override::QuorumOverride;
 pub use keys::parse_key;
 pub use keywords::ALL as KEYWORDS;
 pub use links::Link;
-pub use load::{LoadError, load, load_from, read_as_standard_kdl};
+pub use load::{LoadError, load, load_from};
 pub use locations::{is_system_directory, is_volatile};
 pub use own_units::is_own_unit;
 pub use pair::WITH_UNITS;
@@ -65,6 +65,7 @@ pub use routing::{Attach, Route};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 pub use syntax::standardize;
+pub use voters::VoterLines;
 
 use hotspare_core::heartbeat::HeartbeatTimes;
 use hotspare_core::voter_change::VoterChange;
@@ -103,6 +104,7 @@ pub struct Config {
     pub allows_split: bool,
     /// The current or latest planned change of the voters.
     pub voter_change: Option<VoterChange>,
+    pub voter_lines: VoterLines,
     /// Set if an operator forced the cluster to continue without a quorum.
     pub forced: Option<QuorumOverride>,
     pub groups: Vec<Group>,

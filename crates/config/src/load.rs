@@ -1,6 +1,6 @@
 //! Reads a configuration from a file.
 
-use crate::{Config, Problems, decode, encoding, syntax};
+use crate::{Config, Problems, decode, encoding};
 use std::path::Path;
 
 /// An error from loading a configuration file.
@@ -13,6 +13,13 @@ pub enum LoadError {
     },
     /// The file is not a valid configuration.
     Invalid(Problems),
+}
+
+impl LoadError {
+    pub fn unreadable(path: &Path) -> impl FnOnce(std::io::Error) -> LoadError {
+        let path = path.display().to_string();
+        |source| LoadError::Unreadable { path, source }
+    }
 }
 
 impl std::fmt::Display for LoadError {
@@ -38,25 +45,13 @@ impl std::error::Error for LoadError {}
 
 /// Reads and checks the file at `path`.
 pub fn load(path: &Path) -> Result<Config, LoadError> {
-    load_from(path, &read(path)?)
+    load_from(
+        path,
+        &encoding::read(path).map_err(LoadError::unreadable(path))?,
+    )
 }
 
 /// Parses and validates `bytes`, which the caller has read from `path`.
 pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     Config::parse(&path.display().to_string(), &decode(bytes)).map_err(LoadError::Invalid)
-}
-
-/// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit
-/// it.
-pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
-    let bytes = read(path)?;
-    load_from(path, &bytes)?;
-    Ok(syntax::standardize(&decode(&bytes)))
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
-    encoding::read(path).map_err(|source| LoadError::Unreadable {
-        path: path.display().to_string(),
-        source,
-    })
 }

@@ -66,6 +66,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         .collect();
     let mut voters = voters(&raw, &possible, &nodes, problems);
     let listed: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
+    let voter_lines = crate::voters::lines(&raw, &voters);
     let (voters_generation, voter_change) =
         crate::voters::apply_change(&raw, &nodes, &mut voters, problems);
 
@@ -138,6 +139,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             .as_ref()
             .is_some_and(|it| it.value == crate::WITH_UNITS),
         voter_change,
+        voter_lines,
         forced,
         groups,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,

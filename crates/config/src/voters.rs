@@ -11,6 +11,16 @@ use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use kdl::KdlNode;
 use miette::SourceSpan;
 
+/// The `voters` and `previous-voters` lines as they are written, whatever an override has made of them.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct VoterLines {
+    pub generation: u32,
+    pub voters: Vec<String>,
+    /// Empty if there is no such line. The stage is then `done`.
+    pub previous: Vec<String>,
+    pub stage: ChangeStage,
+}
+
 /// The `previous-voters` line before validation.
 pub struct RawPrevious {
     pub names: Vec<Spanned<String>>,
@@ -31,6 +41,28 @@ pub fn read_previous(node: &KdlNode, problems: &mut Vec<Problem>) -> RawPrevious
         names,
         stage: property(node, "stage", problems),
         span: name_span(node),
+    }
+}
+
+/// Collects the lines, of which [`apply_change`] reports the errors.
+pub fn lines(raw: &RawConfig, voters: &[String]) -> VoterLines {
+    let previous = raw.previous_voters.as_ref();
+    let stage = previous.and_then(|it| it.stage.as_ref());
+    let is_written = |it: &ChangeStage| stage.is_some_and(|stage| stage.value == it.as_str());
+    let generation = raw.voters_generation.as_ref();
+    VoterLines {
+        generation: generation.map_or(0, |it| u32::try_from(it.value).unwrap_or(0)),
+        voters: voters.into(),
+        previous: Vec::from_iter(
+            previous
+                .iter()
+                .flat_map(|it| &it.names)
+                .map(|it| it.value.clone()),
+        ),
+        stage: ChangeStage::ALL
+            .into_iter()
+            .find(is_written)
+            .unwrap_or(ChangeStage::Done),
     }
 }
 

@@ -19,7 +19,7 @@ pub struct Active {
 impl Active {
     pub fn load(me: &str) -> Option<Active> {
         let activation = last_activation();
-        let found = active_config::find(PATH.as_ref(), hotspare_config::load).ok()?;
+        let found = active_config::find(PATH.as_ref(), active_config::parse).ok()?;
         let generation = Generation::read(&found.file).ok()?;
         Some(Active {
             config: generation.config,

@@ -2,7 +2,8 @@
 //!
 //! The generator holds back a group's additions while they are not safe. On each candidate, `monitor` exchanges reports
 //! with the others and asks `decision` what is due. The primary then advances its running group in a `step`.
-//! `owner` follows the configuration as a whole, and undoes it when `agreement` says so.
+//! `owner` follows the configuration as a whole, and undoes it when `agreement` says so. On every node, `voters`
+//! takes the stages of a change of the voters.
 
 mod active;
 mod agreement;
@@ -20,6 +21,7 @@ mod tests;
 mod transition;
 mod trial;
 mod volumes;
+mod voters;
 
 use active::Active;
 use hotspare_bus::{Publisher, config1, jobs};
@@ -29,6 +31,8 @@ use hotspare_os::prelude::*;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The voters announce their stage once in this many rounds.
+const SLOW_ROUNDS: u32 = 4;
 
 /// Runs hotspare-converge.service, until the node has no configuration.
 pub fn serve() -> Result<Exit> {
@@ -37,8 +41,12 @@ pub fn serve() -> Result<Exit> {
     let bus = Publisher::on_thread(vec![config1::NAME.into()])
         .context(Exit::OsErr, "cannot start a thread")?;
     let mut is_exported = false;
-    loop {
+    let mut voters = voters::VoterChanges::default();
+    for round in (0..SLOW_ROUNDS).cycle() {
         let status = control::status(control::call);
+        if round == 0 {
+            voters.poll(status.as_deref());
+        }
         let was_exported = std::mem::replace(&mut is_exported, node::is_exported());
         if is_exported {
             owner.forget_groups();
@@ -48,10 +56,11 @@ pub fn serve() -> Result<Exit> {
             owner.poll(status);
             bus.set(owner.properties().map(|it| (String::new(), it)));
         } else if node::config().is_none() {
-            return Ok(Exit::Done);
+            break;
         }
         std::thread::sleep(INTERVAL);
     }
+    Ok(Exit::Done)
 }
 
 /// Returns whether NixOS is activating a generation. Jobs of ours could cancel its own, which would fail the switch.

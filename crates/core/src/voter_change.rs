@@ -10,7 +10,10 @@ use crate::id::{NodeId, fnv1a};
 use crate::voters::digest;
 
 /// The stage of a change in a node's configuration. Safety does not depend on the order in which nodes reach it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
 pub enum ChangeStage {
     /// Lease clients use the old list while the new voters join.
     Prepare,

@@ -6,7 +6,7 @@
 use crate::admission::generated::is_generated;
 use crate::admission::{self, Facts};
 use crate::journal::{self, Priority};
-use crate::message_id;
+use crate::{message_id, voter_records};
 use hotspare_config::{Config, LoadError};
 use hotspare_ipc::activation::Rejection;
 use hotspare_os::files;
@@ -59,6 +59,41 @@ pub fn submitted(file: &Path) -> Option<&'static Path> {
 pub fn copies(file: &Path) -> impl Iterator<Item = PathBuf> {
     let active = submitted(file).map(PathBuf::from);
     active.into_iter().chain(last_good_paths(file))
+}
+
+/// Returns the text of a new configuration for this node with the cluster's records, which a user's file may lack.
+#[must_use]
+pub fn with_records(bytes: Vec<u8>) -> Vec<u8> {
+    let saved =
+        copies(hotspare_config::PATH.as_ref()).find_map(|it| hotspare_config::read(&it).ok());
+    let active = saved
+        .filter(|it| *it != bytes)
+        .and_then(|it| hotspare_config::load_from("".as_ref(), &it).ok());
+    let completed = active.and_then(|it| voter_records::complete(&bytes, &it));
+    completed.map_or(bytes, String::into_bytes)
+}
+
+/// Reads `path`, and adds the cluster's records if it is this node's file.
+pub fn read(path: &Path) -> std::io::Result<Vec<u8>> {
+    let bytes = hotspare_config::read(path)?;
+    Ok(match path == Path::new(hotspare_config::PATH) {
+        true => with_records(bytes),
+        false => bytes,
+    })
+}
+
+/// Parses what [`read`] returns.
+pub fn parse(path: &Path) -> Result<Config, LoadError> {
+    hotspare_config::load_from(path, &read(path).map_err(LoadError::unreadable(path))?)
+}
+
+/// Returns what [`read`] returns as standard KDL, for commands that edit or distribute it.
+pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
+    let bytes = read(path).map_err(LoadError::unreadable(path))?;
+    hotspare_config::load_from(path, &bytes)?;
+    Ok(hotspare_config::standardize(&hotspare_config::decode(
+        &bytes,
+    )))
 }
 
 /// Loads the active configuration of `file` with `read`.
@@ -139,7 +174,7 @@ fn loader_facts(file: &Path, before: &Config, after: &Config) -> Facts {
 
 /// Loads `file` itself, and fails if it is invalid or refused.
 pub fn load_admitted(file: &Path) -> hotspare_os::Result<Config> {
-    let found = candidate(file, hotspare_config::load)?;
+    let found = candidate(file, parse)?;
     if let Some(why) = found.refused {
         ensure!(
             !is_generated(file),
@@ -161,14 +196,14 @@ pub fn load_admitted(file: &Path) -> hotspare_os::Result<Config> {
 /// Like [`load_admitted`], but passes over a generated file, which an operator cannot restore.
 pub fn load_current(file: &Path) -> hotspare_os::Result<Config> {
     if is_generated(file) {
-        return Ok(candidate(file, hotspare_config::load)?.config);
+        return Ok(candidate(file, parse)?.config);
     }
     load_admitted(file)
 }
 
 /// Loads the active configuration for a daemon, and logs a fallback.
 pub fn load(file: &Path) -> Result<Config, LoadError> {
-    let found = find(file, hotspare_config::load)?;
+    let found = find(file, parse)?;
     if let Some(why) = &found.refused {
         journal::record_now(
             message_id::CONFIG_REFUSED,
@@ -189,10 +224,10 @@ pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
     let places = generations.chain([file]).map(PathBuf::from);
     let mut texts = places
         .chain(last_good_paths(file))
-        .filter_map(|place| hotspare_config::read(&place).ok());
+        .filter_map(|place| read(&place).ok());
     digest
         .and_then(|digest| texts.find(|text| digest_of(text) == digest))
-        .map_or_else(|| hotspare_config::read(active.unwrap_or(file)), Ok)
+        .map_or_else(|| read(active.unwrap_or(file)), Ok)
 }
 
 /// Returns the digest of `text` in the lease client's format.

@@ -28,7 +28,7 @@ pub fn files() -> impl Iterator<Item = PathBuf> {
 #[must_use]
 pub fn installed() -> Vec<InstalledCluster> {
     let load = |file: PathBuf| {
-        let config = active_config::find(&file, hotspare_config::load)
+        let config = active_config::find(&file, active_config::parse)
             .ok()?
             .config;
         let me = identity::this_node(&config, None)
@@ -42,9 +42,9 @@ pub fn installed() -> Vec<InstalledCluster> {
 /// Returns the text of each installed cluster.
 #[must_use]
 pub fn texts() -> Vec<String> {
-    let valid = files().filter_map(|file| active_config::find(&file, hotspare_config::load).ok());
+    let valid = files().filter_map(|file| active_config::find(&file, active_config::parse).ok());
     valid
-        .filter_map(|found| hotspare_config::read_as_standard_kdl(&found.file).ok())
+        .filter_map(|found| active_config::read_as_standard_kdl(&found.file).ok())
         .collect()
 }
 

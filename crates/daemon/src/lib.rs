@@ -30,6 +30,7 @@ pub mod reset;
 pub mod resolver;
 pub mod routes;
 pub mod selinux;
+pub mod voter_records;
 pub mod watchdog;
 
 pub use exit::{run, set_version};

@@ -6,6 +6,7 @@ pub mod lease;
 pub mod links;
 pub mod volume;
 pub mod voter;
+pub mod voter_changes;
 pub mod voter_problems;
 
 use crate::{Client, ControlError, ControlRequest};

@@ -4,6 +4,7 @@ use crate::generations::Generation;
 use hotspare_config::{Config, Group, PATH, decode};
 use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::renumbering::missing_link;
+use hotspare_daemon::voter_records::stages;
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_ipc::activation::{Progress, Published, Rejection};
 use hotspare_ipc::status::links::{self, LinkStatus};
@@ -29,8 +30,8 @@ pub fn last_applied() -> Option<Config> {
 
 /// Returns the text of the active configuration. It is empty on a new node.
 pub fn text() -> String {
-    let found = active_config::find(Path::new(PATH), hotspare_config::load).ok();
-    let text = found.and_then(|it| hotspare_config::read(&it.file).ok());
+    let found = active_config::find(Path::new(PATH), active_config::parse).ok();
+    let text = found.and_then(|it| active_config::read(&it.file).ok());
     decode(&text.unwrap_or_default())
 }
 
@@ -63,7 +64,7 @@ pub fn progress(settings: u64) -> Option<Progress> {
 
 /// Returns the text of the configuration file, which need not be valid or applied.
 pub fn file_text() -> Option<String> {
-    hotspare_config::read(Path::new(PATH))
+    active_config::read(Path::new(PATH))
         .ok()
         .map(|bytes| decode(&bytes))
 }
@@ -169,16 +170,29 @@ pub fn pending(
     if let (Some(previous), Ok(me)) = (Generation::previous(), identity::this_node(loaded, None)) {
         lines.extend(missing_link(&previous.config, loaded, &me.name));
     }
-    let unfinished = config
-        .unfinished_voter_change()
-        .map(|change| change.stage.as_str());
-    lines
-        .extend(unfinished.map(|stage| {
-            format!("the voters are changing (stage {stage}); see `hotspare voters`")
-        }));
+    lines.extend(describe_voter_change(loaded, voter));
     let by_heartbeat = differing_peers(links, &format!("{:016x}", loaded.digest));
     lines.extend(describe_differences(by_heartbeat, voter));
     lines
+}
+
+fn describe_voter_change(config: &Config, voter: Option<&ClusterStatus>) -> Option<String> {
+    let stage = config.unfinished_voter_change()?.stage.as_str();
+    let awaited = voter.map(|it| stages::awaited(&config.voter_lines, &it.voter_changes));
+    let awaited = awaited.filter(|it| !it.is_empty());
+    let waits = awaited.map_or(String::new(), |it| {
+        format!(", waiting for {}", it.join(" and "))
+    });
+    Some(format!(
+        "the voters are changing (stage {stage}{waits}); see `hotspare voters`"
+    ))
+}
+
+/// Returns whether the nodes take the stages of a change of the voters by themselves, because the file names none.
+#[must_use]
+pub fn takes_stages(active: &Config) -> bool {
+    let file = hotspare_config::load(PATH.as_ref());
+    !file.is_ok_and(|it| stages::is_manual(&it.voter_lines, &active.voter_lines))
 }
 
 /// Checks whether a change affects a group's units. A new backing only restarts the replica daemon.

@@ -14,7 +14,7 @@ pub use hotspare_daemon::strip_controls as plain;
 /// Loads this node's configuration for a command that changes it. Requires root.
 pub fn load() -> Result<Config> {
     require_root()?;
-    Ok(hotspare_config::load(Path::new(PATH))?)
+    Ok(active_config::parse(Path::new(PATH))?)
 }
 
 pub fn require_root() -> Result {
@@ -30,11 +30,8 @@ pub fn require_root() -> Result {
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result {
     // Without its base among the revisions, the result would conflict with the other nodes.
     let _ = crate::revisions::record_active();
-    let file = active_config::candidate(Path::new(PATH), hotspare_config::load)?.file;
-    write(&edited(
-        &hotspare_config::read_as_standard_kdl(&file)?,
-        edit,
-    )?)
+    let file = active_config::candidate(Path::new(PATH), active_config::parse)?.file;
+    write(&edited(&active_config::read_as_standard_kdl(&file)?, edit)?)
 }
 
 /// Applies `edit` to a configuration, and validates the result.

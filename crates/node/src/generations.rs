@@ -25,12 +25,21 @@ pub struct Generation {
 
 impl Generation {
     pub fn read(file: &Path) -> Result<Generation> {
-        let text = hotspare_config::read(file).cannot(Exit::Config, "read", file)?;
+        let text = active_config::read(file).cannot(Exit::Config, "read", file)?;
         Ok(Generation {
             config: hotspare_config::load_from(file, &text)?,
             is_generated: is_generated(file),
             metadata: file.metadata().reading(file)?,
             text,
+        })
+    }
+
+    /// Returns this generation with another text.
+    pub fn with_text(self, text: Vec<u8>) -> Result<Generation> {
+        Ok(Generation {
+            config: hotspare_config::load_from(PATH.as_ref(), &text)?,
+            text,
+            ..self
         })
     }
 

@@ -17,7 +17,7 @@ pub fn config_and_name() -> Option<(Config, String)> {
 
 /// Returns the active configuration.
 pub fn config() -> Option<Config> {
-    active_config::find(Path::new(PATH), hotspare_config::load)
+    active_config::find(Path::new(PATH), active_config::parse)
         .ok()
         .map(|found| found.config)
 }
@@ -57,7 +57,7 @@ pub fn is_exported() -> bool {
 
 /// Returns the active configuration for `file`, with a warning if that is not the file itself.
 pub fn load(file: &Path) -> Result<Config> {
-    let found = active_config::find(file, hotspare_config::load)?;
+    let found = active_config::find(file, active_config::parse)?;
     if let Some(why) = &found.refused {
         say_error!(
             "hotspare: warning: {}",

@@ -18,8 +18,11 @@ use std::path::Path;
 
 pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     // No warning about a refused edit, because `volume add` may complete it.
-    let config =
-        hotspare_daemon::active_config::candidate(Path::new(PATH), hotspare_config::load)?.config;
+    let config = hotspare_daemon::active_config::candidate(
+        Path::new(PATH),
+        hotspare_daemon::active_config::parse,
+    )?
+    .config;
     if let VolumeCommand::Backup { volume, to } = &command {
         return hotspare_volume_steps::backup::run(volume, to);
     }

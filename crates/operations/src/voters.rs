@@ -57,10 +57,14 @@ pub fn show() -> Result<Exit> {
         Some(why) => say!("{me} is not ready for the next stage: {why}"),
         None => say!("{me} is ready for the next stage"),
     }
-    say!(
-        "To finish the change, run: hotspare voters {}",
-        new.join(" ")
-    );
+    if active::takes_stages(&config) {
+        say!("The change continues by itself when all new voters have the edit and are ready.");
+    } else if !active::is_generated() {
+        say!(
+            "To finish the change, run: hotspare voters {}",
+            new.join(" ")
+        );
+    }
     Ok(if waiting.is_some() {
         Exit::TempFail
     } else {

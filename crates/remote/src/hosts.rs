@@ -62,7 +62,9 @@ impl Hosts for Ssh {
     }
 
     fn file_text(&self) -> Result<String> {
-        Ok(hotspare_config::read_as_standard_kdl(PATH.as_ref())?)
+        Ok(hotspare_daemon::active_config::read_as_standard_kdl(
+            PATH.as_ref(),
+        )?)
     }
 
     fn active_text(&self) -> String {

@@ -22,7 +22,7 @@ pub fn keep() -> Result<Exit> {
 fn submit(lock: &Lock, file: &Path) -> Result {
     let read = |path: &Path| match permissions::unreadable(path) {
         Some(why) => Err(why),
-        None => hotspare_config::load(path).map_err(|it| active_config::truncate_error(&it)),
+        None => active_config::parse(path).map_err(|it| active_config::truncate_error(&it)),
     };
     let found = match active_config::candidate(file, read) {
         Ok(found) => found,

@@ -72,7 +72,8 @@ fn convert_blocks() -> Result<bool> {
 }
 
 fn has_defaults(file: &Path) -> Result<bool> {
-    let document = kdl::KdlDocument::parse(&hotspare_config::read_as_standard_kdl(file)?);
+    let document =
+        kdl::KdlDocument::parse(&hotspare_daemon::active_config::read_as_standard_kdl(file)?);
     Ok(document.reading(file)?.get("defaults").is_some())
 }
 

@@ -45,6 +45,13 @@ pub fn daemon_drop_ins(config: Option<(&Config, &str)>, votes_elsewhere: bool) -
             );
         }
 
+        if config.groups_of(me).all(hotspare_config::Group::is_lock) {
+            files.insert(
+                "hotspare-arbiter.service.d/50-converge.conf".into(),
+                drop_in(summary).wants("hotspare-converge.service"),
+            );
+        }
+
         let disks: Vec<String> = config.quorum_disks_of(me).map(|disk| disk.unit()).collect();
         if !disks.is_empty() {
             // A disk's voter has no key by which to find its node if the host name differs.

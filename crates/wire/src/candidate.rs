@@ -45,6 +45,8 @@ pub struct CandidateReport {
     pub recovery: RecoveryReport,
     /// The sender runs no `hotspare notify`, so another node must send the notifications.
     pub lacks_notifier: bool,
+    /// A voter's record of the last change of the voters, as JSON. It is empty if there has been none.
+    pub voter_change: Vec<u8>,
 }
 
 /// What the candidates need to know to take turns at a failing service.
@@ -119,8 +121,12 @@ pub(crate) fn write(body: &mut Writer, report: &CandidateReport) {
     }
     let room = BODY_MAX.saturating_sub(body.0.len() + recovery.len() + 1);
     let details = reason_details::encode(&[reasons, trailing].concat(), room);
-    let notifier = Vec::from_iter(report.lacks_notifier.then_some(1));
-    for section in [recovery, details, notifier] {
+    let change = report.voter_change.clone();
+    let has_flag = report.lacks_notifier || !change.is_empty();
+    let notifier = Vec::from_iter(has_flag.then_some(report.lacks_notifier.into()));
+    let length = u16::try_from(change.len()).ok().filter(|it| *it > 0);
+    let change = length.map_or(Vec::new(), |it| [&it.to_be_bytes(), &change[..]].concat());
+    for section in [recovery, details, notifier, change] {
         if body.0.len() + section.len() > BODY_MAX {
             break;
         }
@@ -200,6 +206,10 @@ pub(crate) fn read(r: &mut Reader) -> Result<CandidateReport, Malformed> {
         reason_details::read(r, &mut report.reasons)?;
     }
     report.lacks_notifier = !r.0.is_empty() && r.bool()?;
+    if !r.0.is_empty() {
+        let length = u16::from_be_bytes(r.take()?);
+        report.voter_change = r.0.iter().take(length.into()).copied().collect();
+    }
     Ok(report)
 }
 
@@ -237,6 +247,7 @@ mod tests {
             settings: 8,
             has_managed_data: count > 0,
             lacks_notifier: count != 1,
+            voter_change: vec![b'{'; count.into()],
             faulty_units: (0..count.into()).collect(),
             server_units: (1..count.into()).collect(),
             recovery: RecoveryReport {
@@ -310,7 +321,7 @@ mod tests {
         let reason = Reason::new(Cause::Replica, "x".repeat(255))
             .with_subcause(Subcause::OutOfSync)
             .with_unit(&"u".repeat(200));
-        let sent = [Frame::voter_report(1, 2, vec![reason; 5])];
+        let sent = [Frame::voter_report(1, 2, vec![reason; 5], b"{}".into())];
         let FrameBody::Candidate(report) = decode(&encode(&sent)).unwrap().remove(0).body else {
             unreachable!()
         };

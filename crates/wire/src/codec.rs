@@ -97,11 +97,17 @@ impl Frame {
 
     /// Returns the frame with which a voter announces the digests of its configuration, and its problems.
     #[must_use]
-    pub fn voter_report(config: u64, settings: u64, reasons: Vec<Reason>) -> Frame {
+    pub fn voter_report(
+        config: u64,
+        settings: u64,
+        reasons: Vec<Reason>,
+        voter_change: Vec<u8>,
+    ) -> Frame {
         let report = CandidateReport {
             config,
             settings,
             reasons,
+            voter_change,
             ..Default::default()
         };
         Frame {

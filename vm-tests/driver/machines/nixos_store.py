@@ -130,6 +130,7 @@ class Store:
         flake = self.work / "flake"
         (flake / "hosts").mkdir(parents=True, exist_ok=True)
         text = documented("flake.nix").replace("git+file:///srv/git/hotspare", f"path:{self.source}")
+        text = text.replace('genAttrs [ "alpha" "beta" "witness" ]', "genAttrs [ " + " ".join(f'"{host}"' for host in keys) + " ]")
         imports = " ".join(f"({module})" for module in modules)
         for host, key in keys.items():
             text = text.replace(f"{host.upper()}_PUBLIC_KEY", key)

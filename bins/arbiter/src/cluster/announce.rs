@@ -4,9 +4,12 @@ use super::{ClusterVoter, Outbox, Outgoing};
 use crate::digests::ANNOUNCE_INTERVAL;
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::identity;
+use hotspare_core::voter_change::ChangeStage;
+use hotspare_daemon::admission::voters::obstacle;
+use hotspare_daemon::{identity, voter_records};
 use hotspare_ipc::health;
 use hotspare_ipc::status::voter::VotingState;
+use hotspare_ipc::status::voter_changes::ChangeReport;
 use hotspare_os::paths;
 use hotspare_wire::Frame;
 use std::net::IpAddr;
@@ -23,11 +26,16 @@ impl ClusterVoter {
         self.problems
             .record(self.me.id, now, problem.iter().cloned().collect());
 
+        let change = self.change_report(now).map_or(Vec::new(), |it| it.encode());
+        self.changes.record(self.me.id, now, change.clone());
+        let has_news = problem.is_some() || self.was_joining || !change.is_empty();
+
         let config = &self.config;
         let report = Frame::voter_report(
             config.digest,
             config.settings,
-            problem.iter().cloned().collect(),
+            Vec::from_iter(problem),
+            change,
         );
         let list = identity::voter_list(config).digest();
         let mut outbox = Outbox::default();
@@ -38,7 +46,7 @@ impl ClusterVoter {
                     .entry((node.id, list))
                     .or_default()
                     .push(report.clone());
-            } else if problem.is_some() || self.was_joining {
+            } else if has_news {
                 outbox.client(node.id).push(report.clone());
             }
         }
@@ -46,6 +54,15 @@ impl ClusterVoter {
         let is_joining = self.joining().next().is_some();
         self.was_joining = is_joining;
         self.encrypt(now, outbox)
+    }
+
+    fn change_report(&self, now: Timestamp) -> Option<ChangeReport> {
+        let lines = &self.config.voter_lines;
+        (lines.generation > 0).then(|| ChangeReport {
+            record: voter_records::record_of(&self.config),
+            is_ready: lines.stage != ChangeStage::Done
+                && obstacle(lines.stage, Some(&self.status(now))).is_none(),
+        })
     }
 
     /// Explains why this voter does not vote in some group.

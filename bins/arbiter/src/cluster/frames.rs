@@ -97,6 +97,7 @@ impl ClusterVoter {
             );
             if !from_client {
                 self.problems.record(from, now, report.reasons.clone());
+                self.changes.record(from, now, report.voter_change.clone());
             }
         }
 

@@ -243,9 +243,10 @@ fn leave(file: &Path) -> Result {
     let Some(text) = read_config(file)? else {
         return Ok(());
     };
-    let cluster = hotspare_daemon::active_config::find(file, hotspare_config::load)?
-        .config
-        .cluster;
+    let cluster =
+        hotspare_daemon::active_config::find(file, hotspare_daemon::active_config::parse)?
+            .config
+            .cluster;
     write(&file.with_added_extension("backup"), &text)?;
     remove(file, std::fs::remove_file)?;
     remove(&admitted::path(file), std::fs::remove_file)?;

@@ -17,7 +17,7 @@ use std::path::Path;
 ///
 /// Fails if there is no usable configuration or this machine is not part of it.
 pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
-    let found = active_config::candidate(file, hotspare_config::load).map_err(|error| {
+    let found = active_config::candidate(file, active_config::parse).map_err(|error| {
         let failure = Failure::from(error);
         if file.exists() {
             return failure;

@@ -4,16 +4,23 @@ use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::refuse;
 use hotspare_cluster::reversal::{self, Route};
 use hotspare_config::PATH;
+use hotspare_daemon::active_config;
+use hotspare_node::active;
 use hotspare_node::edit::parse;
+use hotspare_operations::voters;
 use hotspare_os::paths::CONFIG_REPLACED;
 use hotspare_os::prelude::*;
 use hotspare_remote::Ssh;
+use hotspare_ui::args::Confirmation;
 use std::path::Path;
 
 pub fn push(options: RolloutOptions) -> Result<Exit> {
-    let read = || hotspare_config::read_as_standard_kdl(Path::new(PATH));
+    let read = || active_config::read_as_standard_kdl(Path::new(PATH));
     let text = read()?;
-    let rollout = Rollout::begin(&Ssh, &parse(&text)?)?;
+    let config = parse(&text)?;
+    let changes_voters =
+        config.unfinished_voter_change().is_some() && active::takes_stages(&config);
+    let rollout = Rollout::begin(&Ssh, &config)?;
     let changes_nothing = rollout.nodes.iter().all(|(_, state)| state.active == text);
     if read()? != text || (changes_nothing && Path::new(CONFIG_REPLACED).exists() && !options.force)
     {
@@ -35,5 +42,21 @@ pub fn push(options: RolloutOptions) -> Result<Exit> {
             Route::Push
         },
     )?;
-    rollout.apply_reversibly(&text, options)
+    if !changes_voters || options.dry_run {
+        return rollout.apply_reversibly(&text, options);
+    }
+
+    rollout.apply(
+        &text,
+        RolloutOptions {
+            is_step: true,
+            ..options
+        },
+    )?;
+    drop(rollout);
+    let confirmed = Confirmation {
+        yes: true,
+        dry_run: false,
+    };
+    voters::change(&Ssh, &config.voter_lines.voters, confirmed)
 }

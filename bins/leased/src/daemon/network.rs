@@ -96,6 +96,8 @@ impl Daemon {
             if from_voter && let FrameBody::Candidate(report) = body {
                 self.voter_problems
                     .record(from, clock::now(), report.reasons);
+                self.voter_changes
+                    .record(from, clock::now(), report.voter_change);
                 continue;
             }
             let Some(run) = self.groups.get_mut(&group) else {

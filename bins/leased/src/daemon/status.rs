@@ -27,6 +27,9 @@ impl Daemon {
             voter_problems: self
                 .voter_problems
                 .current(clock::now(), |node| self.config.node_name(node)),
+            voter_changes: self
+                .voter_changes
+                .current(clock::now(), |node| self.config.node_name(node)),
             groups,
         }
     }

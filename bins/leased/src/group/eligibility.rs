@@ -562,6 +562,7 @@ impl GroupDriver {
         let (faulty_units, recovery) =
             crate::services::recovery::report(&self.supervisor, &self.view());
         let report = CandidateReport {
+            voter_change: Vec::new(),
             config: config.digest,
             settings: config.settings,
             evidence: self.evidence(&status, devices),

@@ -43,7 +43,7 @@ pub fn filter_links(arguments: &[PathBuf]) -> ExitCode {
 
 /// Prints the volume that a disk backs. `names` holds the device node followed by its symlinks in /dev.
 pub fn print_properties(names: &[PathBuf]) -> ExitCode {
-    let config = active_config::find(Path::new(PATH), hotspare_config::load)
+    let config = active_config::find(Path::new(PATH), active_config::parse)
         .ok()
         .map(|found| found.config);
     let found = config.as_ref().and_then(|config| {

@@ -12,8 +12,11 @@ use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 /// Returns the fix for a configuration whose voters cannot be applied.
 fn help(change: &Change) -> &'static str {
     match change.facts.is_generated {
+        _ if progress(change.before).1 == ChangeStage::Joint => {
+            "Wait until the current change of the voters has ended."
+        }
         true => {
-            "Deploy the stages of services.hotspare.voterChange (see \"Change the voters\" in nixos.md)."
+            "One edit can replace a voter, add two or remove two. See \"Change the voters\" in nixos.md."
         }
         false => {
             "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md."
@@ -107,6 +110,11 @@ fn is_rejoining(change: &Change) -> bool {
         after,
         facts,
     } = *change;
+    let mut groups = facts.voter.iter().flat_map(|it| &it.groups);
+    let abstains = facts.voter.is_some() && groups.all(|it| it.record().is_none());
+    if abstains && progress(after) > progress(before) {
+        return true;
+    }
     if let Some(status) = &facts.lease {
         return has_voter_mismatch(status);
     }

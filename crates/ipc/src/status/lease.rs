@@ -23,6 +23,9 @@ pub struct NodeStatus {
     /// The problems of the voters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voter_problems: BTreeMap<String, Vec<Reason>>,
+    /// What the voters announce about the last change of the voters.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub voter_changes: BTreeMap<String, super::voter_changes::ChangeReport>,
 }
 
 /// The state of a node's fence devices.

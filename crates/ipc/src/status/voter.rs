@@ -33,6 +33,9 @@ pub struct ClusterStatus {
     /// The problems of the voters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voter_problems: BTreeMap<String, Vec<Reason>>,
+    /// What the voters announce about the last change of the voters.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub voter_changes: BTreeMap<String, super::voter_changes::ChangeReport>,
     /// The status of each quorum disk's voter that runs on this node, with the disk's name as `node`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_disks: Vec<ClusterStatus>,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A voter repeats its report twice in this time.
-const LIFETIME: Duration = Duration::from_secs(10);
+pub(super) const LIFETIME: Duration = Duration::from_secs(10);
 
 /// The latest report of each voter. A reason that restricts tells why it does not vote.
 #[derive(Default)]

@@ -10,9 +10,9 @@ const DIRECT_READERS: &[&str] = &[
     "bins/arbiter/src/witness/supervisor.rs",
     "bins/cli/src/commands/check.rs",
     "bins/cli/src/commands/push.rs",
+    "bins/leased/src/daemon/reconfigure.rs",
     "crates/agent/src/configuration.rs",
     "crates/agent/src/other_cluster.rs",
-    "crates/cluster/src/impact.rs",
     "crates/daemon/src/active_config.rs",
     "crates/daemon/src/clusters.rs",
     "crates/ipc/src/deployment.rs",
@@ -44,13 +44,16 @@ fn reads_directly(statement: &str) -> bool {
     ]
     .iter()
     .any(|name| statement.contains(name));
-    statement.split("hotspare_config::").skip(1).any(|rest| {
-        let count = if rest.starts_with('{') { usize::MAX } else { 1 };
-        let mut names = rest
-            .split(|c: char| !c.is_alphanumeric() && c != '_')
-            .take(count);
-        names.any(|name| ["load", "read_as_standard_kdl"].contains(&name)) && !has_fallback
-    })
+    let names_any = |module: &str, functions: &[&str]| {
+        statement.split(module).skip(1).any(|rest| {
+            let count = if rest.starts_with('{') { usize::MAX } else { 1 };
+            let names = rest.split(|c: char| !c.is_alphanumeric() && c != '_');
+            names.take(count).any(|name| functions.contains(&name))
+        })
+    };
+    let reads = names_any("hotspare_config::", &["load"])
+        || names_any("active_config::", &["parse", "read_as_standard_kdl"]);
+    reads && !has_fallback
 }
 
 #[test]
