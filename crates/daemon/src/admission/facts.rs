@@ -32,6 +32,8 @@ pub struct Facts {
     pub me: String,
     pub lease: Option<NodeStatus>,
     pub voter: Option<ClusterStatus>,
+    /// The other candidates have not all confirmed the active configuration.
+    pub is_unconfirmed: bool,
     pub open_gates: Vec<String>,
     /// The volumes that are in use here, or on an [affected primary](Facts::affected_primary).
     pub open_volumes: Vec<String>,
@@ -70,6 +72,7 @@ impl Facts {
 
         // In any other cluster, the node only votes.
         if file == Path::new(PATH) {
+            facts.is_unconfirmed = Path::new(paths::PREVIOUS).exists();
             facts.open_gates = stems(paths::GATES, ".kdl");
             facts.open_volumes = stems(paths::REPLICAS_DIR, ".open");
             for group in before.groups_of(&facts.me) {
@@ -98,7 +101,8 @@ impl Facts {
         }
         let differing = &self.voter.as_ref()?.config_differs;
         let holder = self.holder(&group.name)?;
-        let is_alike = holder != self.me && differing.iter().all(|it| it != holder);
+        let is_alike =
+            holder != self.me && !self.is_unconfirmed && differing.iter().all(|it| it != holder);
         (self.origin == Origin::Apply && is_alike && !group.is_lock()).then_some(holder)
     }
 
