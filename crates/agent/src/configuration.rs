@@ -8,7 +8,7 @@ use hotspare_daemon::admission::Origin;
 use hotspare_daemon::say;
 use hotspare_daemon::{identity, permissions};
 use hotspare_node::edit::{self, parse};
-use hotspare_node::revisions::record_active;
+use hotspare_node::revisions::{RevisionStore, record_active};
 use hotspare_node::{active, file, generations, key};
 use hotspare_os::paths::CONFIG_REPLACED;
 use hotspare_os::prelude::*;
@@ -133,13 +133,11 @@ fn save_edit(text: &str) -> Result {
         return Ok(());
     };
     let edit = active::file_text().unwrap_or_default();
-    if edit != text
-        && edit != active::text()
-        && hotspare_daemon::active_config::read_as_standard_kdl(path)
-            .ok()
-            .as_deref()
-            != Some(text)
-    {
+    let standard = hotspare_daemon::active_config::read_as_standard_kdl(path).ok();
+    // A revision has been applied, even if it was undone, and can be restored.
+    let mut kept = RevisionStore::system().texts();
+    kept.extend([text.into(), active::text()]);
+    if !kept.contains(&edit) && standard.is_none_or(|it| !kept.contains(&it)) {
         files::write(CONFIG_REPLACED, &bytes, 0o600)?;
         say!("{PATH} had changes that were not applied; they are saved in {CONFIG_REPLACED}");
     }
