@@ -4,7 +4,8 @@ use hotspare_address::announce::is_answered;
 use hotspare_address::{interface_index, kernel_name};
 use hotspare_config::ProbeKind;
 use hotspare_config::parts::other_state_directory;
-use hotspare_config::{Address, Config, Group, Mount, Volume};
+use hotspare_config::{Address, Config, Group, Mount, Probe, Volume};
+use hotspare_core::eligibility::EligibilityImpact;
 use hotspare_daemon::{cgroup, identity, renumbering};
 use hotspare_ipc::activation::Rejection;
 use hotspare_ipc::gate_files::open_file;
@@ -42,6 +43,7 @@ pub const PUSH: &[Check] = &[
     directories,
     addresses,
     missing_programs,
+    failing_checks,
 ];
 const APPLY: &[Check] = &[missing_units, missing_interfaces];
 
@@ -155,6 +157,32 @@ fn missing_programs(change: &Change) -> Vec<String> {
             format!("{it} does not exist; correct its name, or install it on every candidate")
         })
         .collect()
+}
+
+/// Tries each new uplink, and each new check that would make this node ineligible.
+fn failing_checks(change: &Change) -> Vec<String> {
+    let Change { before, after, .. } = *change;
+    // A check may test a standby unit that the same edit adds. A copied file arrives later too.
+    let can_pass = before.standby_units == after.standby_units;
+    let checks = after.checks.iter();
+    let checks = checks.filter(|it| can_pass && it.effect == EligibilityImpact::Ineligible);
+    let known = before.checks.iter().chain(&before.uplinks);
+    let is_new = |new: &&Probe| known.clone().all(|it| it.kind != new.kind);
+    let problem = |probe: &Probe| {
+        let (kind, target) = probe.kind.words();
+        let timeout = format!("--timeout={}ms", probe.timeout.as_millis());
+        let fails = |_| {
+            let mut trial = cmd!("hotspare-probe", "--once", &timeout, kind);
+            trial.args(&target).run().is_err()
+        };
+        let is_testable = hotspare_os::is_root() && !after.syncs(&target[0]);
+        (is_testable && (0..probe.fall.min(3)).all(fails)).then(|| {
+            let target = &target[0];
+            format!("the new check {kind} {target} fails, so this node could not take over; correct it, or make it pass first")
+        })
+    };
+    let new = checks.chain(&after.uplinks).filter(is_new);
+    new.filter_map(problem).collect()
 }
 
 fn missing_interfaces(change: &Change) -> Vec<String> {
@@ -324,9 +352,9 @@ fn directories(change: &Change) -> Vec<String> {
             let relative = Path::new(&new.source).strip_prefix(&new.parent.mount_point);
             let source =
                 Path::new(&bind.parent.mount_point).join(relative.unwrap_or(Path::new("")));
-            if files::list(&bind.source).len() > 0 && files::list(&source).len() == 0 {
+            if files::names(&bind.source).any(|it| source.join(it).symlink_metadata().is_err()) {
                 lines.push(format!(
-                    "{} has no data, and would hide that of {}; correct the path, or copy the data first",
+                    "{} lacks the data, and would hide that of {}; correct the path, or copy the data first",
                     new.source, new.mount.mount_point
                 ));
             }

@@ -384,6 +384,19 @@ pub enum ProbeKind {
     Exec(Vec<String>),
 }
 
+impl ProbeKind {
+    /// Returns the kind and the target as `hotspare-probe` takes them.
+    #[must_use]
+    pub fn words(&self) -> (&'static str, Vec<String>) {
+        match self {
+            ProbeKind::Ping(address) => ("ping", vec![address.to_string()]),
+            ProbeKind::Http(url) => ("http", vec![url.clone()]),
+            ProbeKind::Tcp(address) => ("tcp", vec![address.to_string()]),
+            ProbeKind::Exec(words) => ("exec", words.clone()),
+        }
+    }
+}
+
 /// A floating IP address, assigned to the primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {

@@ -5,3 +5,4 @@ pub mod hostname;
 pub mod keep;
 pub mod migrate;
 pub mod reconcile;
+mod side_units;

@@ -49,7 +49,8 @@ pub fn run(remove: bool) -> Result<Exit> {
     groups
         .iter()
         .for_each(|group| clear_stale_repair(&group.name, &me.name));
-    let result = reconcile(&config, me, &groups);
+    let followed = crate::side_units::follow(&groups);
+    let result = followed.and(reconcile(&config, me, &groups));
     hotspare_checks::start::check_pending(&config, me);
     result
 }

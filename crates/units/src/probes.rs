@@ -3,7 +3,7 @@
 use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
 use crate::text::{value, word};
-use hotspare_config::{Probe, ProbeKind};
+use hotspare_config::Probe;
 
 /// Adds the group's probes, which start after its `services`, and its checks to `files`.
 pub fn render(group: &UnitNames, services: &[String], files: &mut Files) {
@@ -47,13 +47,7 @@ fn probe_unit(group: &UnitNames, probe: &Probe, services: &[String]) -> UnitFile
 
 /// Returns the target of a probe and its arguments for `hotspare-probe`.
 fn probe_arguments(group: &UnitNames, probe: &Probe) -> (String, String) {
-    let (kind, target) = match &probe.kind {
-        ProbeKind::Ping(address) => ("ping", vec![address.to_string()]),
-        ProbeKind::Http(url) => ("http", vec![url.clone()]),
-        ProbeKind::Tcp(address) => ("tcp", vec![address.to_string()]),
-        ProbeKind::Exec(words) => ("exec", words.clone()),
-    };
-
+    let (kind, target) = probe.kind.words();
     let mut arguments = format!(
         "--group {group} --interval {}ms --timeout {}ms --rise {} --fall {} {kind}",
         probe.interval.as_millis(),

@@ -61,6 +61,8 @@ with subtest("push refuses what a node cannot run"):
         ('"ext4"', '"xfs"', "cannot be mounted as xfs"),
         ('"ext4"', '"ext4" options="noatim"', "cannot be mounted as ext4 with noatim"),
         ("/srv/data/wiki", "/srv/data/wkii", "would hide that of /var/lib/wiki"),
+        ("/srv/data/wiki", "/srv/data", "would hide that of /var/lib/wiki"),
+        ('unit "wiki.service"', 'unit "wiki.service"; check "tcp" "127.0.0.1:222"', "new check tcp 127.0.0.1:222 fails"),
         ("/var/lib/wiki", "/var/lib/wkii", "wiki.service uses /var/lib/wiki"),
         ("192.0.2.100", "192.0.3.100", "is in no network of this machine"),
         ('unit "wiki.service"', 'unit "wiki.service"; check "exec" "/usr/bin/ture"', "/usr/bin/ture does not exist"),
@@ -87,6 +89,8 @@ with subtest("push undoes a change that breaks the group"):
         t.assertRegex(beta.fail("hotspare push 2>&1", timeout=120), f"undone.*on alpha: {reason}")
         t.assertEqual(beta.succeed(f"cat {CONFIG}"), GOOD.replace(old, new))
         t.assertIn(reason, beta.fail("hotspare status --wait 2>&1"))
+        for node in NODES:
+            node.fail(f"test -e {CONFIG}.replaced")
         beta.wait_until_succeeds(f"{PROPERTY} State | grep undone && {PROPERTY} Pending | grep '{reason}'", timeout=10)
         assert_unharmed()
     wait_until_settled(alpha, beta)
