@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The lab boots containers and attaches loop devices. Its cache is a volume, because overlayfs cannot be an upper layer.
       options: --init --privileged --cgroupns=host
       volumes:
@@ -29,6 +29,9 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/setup-node@v4
+        with:
+          node-version-file: .node-version
       - run: rustup component add clippy rustfmt
       - run: make test test-ci
 
@@ -41,7 +44,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     # Packages depend on the C library that built them, and Debian 12 has the oldest supported one.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: make lintian
@@ -54,7 +57,7 @@ jobs:
   witness:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: make witness
@@ -74,7 +77,7 @@ jobs:
           - { machine: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: make dist ARCH=${{ matrix.machine }}
@@ -97,7 +100,7 @@ jobs:
   proof:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: make proof
@@ -105,7 +108,7 @@ jobs:
   rustdoc:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: cargo doc --locked --workspace --no-deps
@@ -115,7 +118,7 @@ jobs:
   manual:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: make book

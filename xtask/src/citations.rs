@@ -49,11 +49,7 @@ pub fn check(root: &Path, errors: &mut Vec<String>) -> Result<()> {
 
 /// A row of a table of rules: its label and its last cell.
 fn row(line: &str) -> Option<(&str, &str)> {
-    let cells: Vec<&str> = line
-        .strip_prefix("| ")?
-        .strip_suffix(" |")?
-        .split(" | ")
-        .collect();
+    let cells: Vec<&str> = line.strip_circumfix("| ", " |")?.split(" | ").collect();
     let (first, last) = (cells.first()?, cells.last()?);
     is_rule(first).then_some((*first, *last))
 }

@@ -42,7 +42,6 @@ const SLEEP_MAX: u64 = 1_000_000_000;
 const EXIT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the arbiter.
-#[must_use]
 pub fn main() -> ExitCode {
     run(
         |args: Args| match (&args.format_disk, &args.test_disk, &args.quorum_disk) {

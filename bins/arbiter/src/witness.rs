@@ -45,7 +45,6 @@ enum Command {
 }
 
 /// Runs the standalone witness.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|command: Command| match command {
         Command::Witness => supervisor::supervise(),

@@ -42,7 +42,6 @@ fn error(message: impl std::fmt::Display) -> Failure {
 }
 
 /// Runs the command.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         ensure!(

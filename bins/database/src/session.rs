@@ -108,7 +108,7 @@ pub fn text_lines(stream: impl std::io::Read) -> impl Iterator<Item = String> {
     let lines = BufReader::new(stream)
         .split(b'\n')
         .map_while(std::io::Result::ok);
-    lines.map(|line| String::from_utf8_lossy(&line).into_owned())
+    lines.map(String::from_utf8_lossy_owned)
 }
 
 impl Drop for Session {

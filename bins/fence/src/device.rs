@@ -327,7 +327,7 @@ fn capture(pipe: impl Read + Send + 'static) -> Receiver<String> {
         let mut bytes = Vec::new();
         let mut pipe = pipe.take(OUTPUT_MAX);
         let _ = pipe.read_to_end(&mut bytes);
-        let _ = output.send(String::from_utf8_lossy(&bytes).into_owned());
+        let _ = output.send(String::from_utf8_lossy_owned(bytes));
         let _ = std::io::copy(&mut pipe.into_inner(), &mut std::io::sink()); // A full pipe would block the agent.
     });
     captured

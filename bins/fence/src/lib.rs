@@ -34,7 +34,6 @@ use std::time::Instant;
 use switch::{PowerState, PowerSwitch};
 
 /// Runs the command.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if matches!(args.command, FenceCommand::Swallow) {

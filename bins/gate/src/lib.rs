@@ -60,7 +60,6 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the gate.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| match args.act {
         Action::Guard => guard(&args),

@@ -32,7 +32,6 @@ struct Assignment<'a> {
 }
 
 /// Runs the generator.
-#[must_use]
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);
     if let (Some(verb), Some(file)) = (arguments.next(), arguments.next())

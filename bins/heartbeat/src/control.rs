@@ -138,10 +138,7 @@ pub fn listen(json: bool, once: bool) -> Result<Exit> {
 
 fn format_event(line: &str) -> String {
     let Ok(event) = serde_json::from_str::<LinkStatus>(line) else {
-        let missed = line
-            .trim_end()
-            .strip_prefix("{\"missed\":")
-            .and_then(|rest| rest.strip_suffix('}'));
+        let missed = line.trim_end().strip_circumfix("{\"missed\":", '}');
         return missed.map_or_else(
             || line.to_owned(),
             |missed| format!("({missed} events were missed)\n"),

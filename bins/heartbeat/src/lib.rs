@@ -37,7 +37,6 @@ use tokio::sync::mpsc::Receiver;
 const BACKLOG: usize = 256;
 
 /// Runs `hotspare-heartbeat`.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if let Some(Command::Listen { json, once }) = args.command {

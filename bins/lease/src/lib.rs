@@ -26,7 +26,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// Runs the command.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| match args.command {
         Command::Hold {

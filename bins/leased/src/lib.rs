@@ -42,7 +42,6 @@ use hotspare_os::prelude::*;
 use std::process::ExitCode;
 
 /// Runs the daemon.
-#[must_use]
 pub fn main() -> ExitCode {
     run(start)
 }

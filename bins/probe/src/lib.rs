@@ -23,7 +23,6 @@ const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
 const WATCHDOG_MARGIN: Duration = Duration::from_secs(10);
 
 /// Runs `hotspare-probe`.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if let Kind::Http { url } = &args.kind

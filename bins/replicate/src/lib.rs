@@ -34,7 +34,6 @@ const _: () = assert!(
 );
 
 /// Runs the program.
-#[must_use]
 pub fn main() -> ExitCode {
     let mut argv = std::env::args_os().skip(1);
     let flag = argv.next().unwrap_or_default();

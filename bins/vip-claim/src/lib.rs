@@ -34,7 +34,6 @@ use std::time::Duration;
 const MAX_SLEEP: Duration = Duration::from_secs(3);
 
 /// Runs `vip-claim`.
-#[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if let Some(group) = args.group.as_ref().filter(|_| args.takeover) {

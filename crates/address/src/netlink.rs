@@ -5,14 +5,17 @@ use crate::nonlocal_bind::host_prefix;
 use crate::{Route, is_link_scoped};
 use ipnetwork::IpNetwork;
 use netlink_packet_core::{
-    DefaultNla, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
-    NetlinkMessage, NetlinkPayload,
+    DefaultNla, Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE,
+    NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
 };
-use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo};
+use netlink_packet_route::address::{
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage,
+};
 use netlink_packet_route::link::{LinkAttribute, LinkMessage};
 use netlink_packet_route::route::RouteAttribute;
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
-use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use netlink_sys::{Socket, SocketAddr};
+use nix::libc::NETLINK_ROUTE;
 use socket2::SockRef;
 use std::io;
 use std::net::IpAddr;
@@ -149,16 +152,17 @@ fn encode(payload: RouteNetlinkMessage, flags: u16, sequence: u32) -> Vec<u8> {
     let mut request = NetlinkMessage::from(payload);
     request.header.flags = NLM_F_REQUEST | flags;
     request.header.sequence_number = sequence;
-    request.finalize();
-    let mut bytes = vec![0; request.buffer_len()];
-    request.serialize(&mut bytes);
+    let mut bytes = Vec::new();
+    request
+        .emit(&mut bytes)
+        .expect("a few addresses and numbers fit in a message");
     bytes
 }
 
 impl Netlink {
     /// Opens a socket.
     pub fn new() -> Result<Netlink, AddressError> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
         Ok(Netlink {
@@ -192,7 +196,7 @@ impl Netlink {
                 }
                 match reply.payload {
                     NetlinkPayload::InnerMessage(inner) => replies.push(inner),
-                    NetlinkPayload::Error(error) if error.code.is_none() => return Ok(replies),
+                    NetlinkPayload::Error(error) if error.is_ack() => return Ok(replies),
                     NetlinkPayload::Error(error) => {
                         return Err(AddressError::Socket(error.to_io()));
                     }
@@ -224,13 +228,13 @@ impl Netlink {
                 .unwrap_or(INFINITE_LIFETIME - 1)
                 .max(1)
         });
-        let mut info = CacheInfo::default();
+        let mut info = AddressCacheInfo::default();
         (info.ifa_valid, info.ifa_preferred) =
             (seconds, if net.is_ipv6() { DEPRECATED } else { seconds });
         message.attributes.push(AddressAttribute::CacheInfo(info));
         if net.is_ipv6() {
             message.attributes.push(AddressAttribute::Flags(
-                AddressFlags::Nodad | AddressFlags::Noprefixroute,
+                AddressFlags::NoDad | AddressFlags::NoPrefixRoute,
             ));
         }
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
@@ -383,8 +387,7 @@ impl PreparedRemoval {
     /// Sends one request and returns its errno, or 0 on success.
     fn once(&mut self, netlink: &Netlink, request: usize) -> Option<i32> {
         netlink.socket.send(&self.requests[request], 0).ok()?;
-        let mut room = self.reply.as_mut_slice();
-        let received = netlink.socket.recv(&mut room, 0).ok()?;
+        let received = netlink.socket.recv(&mut self.reply, 0).ok()?;
         // struct nlmsgerr: a 16-byte header, then the error as a negative errno.
         let error = self.reply.get(16..20).filter(|_| received >= 20)?;
         Some(-i32::from_ne_bytes(error.try_into().expect("four")))
@@ -411,9 +414,9 @@ impl NetlinkWatch {
     }
 
     fn open(groups: u32, kind: u16) -> Result<NetlinkWatch, AddressError> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind(&SocketAddr::new(0, groups))?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         let watch = NetlinkWatch(socket);
         // Classic BPF loads in network byte order, but netlink uses host byte order.
         let kind = u16::from_be_bytes(kind.to_ne_bytes());
@@ -424,7 +427,7 @@ impl NetlinkWatch {
     /// Discards pending notifications.
     pub fn drain(&self) {
         let mut buffer = [0_u8; 4096];
-        while self.0.recv(&mut buffer.as_mut_slice(), 0).is_ok() {}
+        while self.0.recv(&mut buffer, 0).is_ok() {}
     }
 }
 

@@ -56,29 +56,23 @@ impl Route {
     pub(crate) fn message(&self, index: u32, source: Option<IpAddr>) -> RouteMessage {
         let is_ipv4 = self.destination.is_ipv4();
         let mut message = RouteMessage::default();
-        message.header = RouteHeader {
-            address_family: if is_ipv4 {
-                AddressFamily::Inet
-            } else {
-                AddressFamily::Inet6
-            },
-            destination_prefix_length: self.destination.prefix(),
-            table: RouteHeader::RT_TABLE_MAIN,
-            protocol: RouteProtocol::Static,
-            scope: if is_ipv4 && self.via.is_none() {
-                RouteScope::Link
-            } else {
-                RouteScope::Universe
-            },
-            kind: RouteType::Unicast,
-            // The next hop of a /32 address is in none of the host's subnets.
-            flags: if self.via.is_some() {
-                RouteFlags::Onlink
-            } else {
-                RouteFlags::empty()
-            },
-            ..RouteHeader::default()
+        let header = &mut message.header;
+        header.address_family = if is_ipv4 {
+            AddressFamily::Inet
+        } else {
+            AddressFamily::Inet6
         };
+        header.destination_prefix_length = self.destination.prefix();
+        header.table = RouteHeader::RT_TABLE_MAIN;
+        header.protocol = RouteProtocol::Static;
+        header.scope = if is_ipv4 && self.via.is_none() {
+            RouteScope::Link
+        } else {
+            RouteScope::Universe
+        };
+        header.kind = RouteType::Unicast;
+        // The next hop of a /32 address is in none of the host's subnets.
+        header.flags.set(RouteFlags::OnLink, self.via.is_some());
         // For IPv6, the kernel replaces a metric of 0 with 1024.
         let metric = self.metric.unwrap_or(0).max(u32::from(!is_ipv4));
         message.attributes = vec![

@@ -1,6 +1,7 @@
 //! The kernel's socket monitoring interface, sock_diag(7). Listing sockets needs no privileges.
 
-use netlink_sys::{Socket, protocols::NETLINK_SOCK_DIAG};
+use netlink_sys::Socket;
+use nix::libc::NETLINK_SOCK_DIAG;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::Range;
@@ -155,7 +156,7 @@ pub struct SockDiag(Socket);
 
 impl SockDiag {
     pub fn open() -> io::Result<SockDiag> {
-        let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+        let socket = Socket::new(NETLINK_SOCK_DIAG)?;
         socket.bind_auto()?;
         socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
         Ok(SockDiag(socket))

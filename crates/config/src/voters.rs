@@ -189,7 +189,7 @@ pub fn apply_change(
         .is_some_and(|forced| !forced.lost.is_empty());
     (
         generation - u32::from(stage == ChangeStage::Prepare),
-        Some(change).filter(|_| !is_forced),
+        (!is_forced).then_some(change),
     )
 }
 

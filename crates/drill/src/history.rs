@@ -142,7 +142,7 @@ fn line(result: &DrillResult) -> String {
         .ok()
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     let at = at.map(|at| {
-        at.to_zoned(jiff::tz::TimeZone::system())
+        at.to_zoned_datetime(jiff::tz::TimeZone::system())
             .strftime("%Y-%m-%d %H:%M")
             .to_string()
     });

@@ -32,8 +32,11 @@ pub fn running_services() -> io::Result<Vec<Unit>> {
 /// Returns the inodes of the sockets among `descriptors`.
 pub fn sockets(descriptors: &[slice::Descriptor]) -> BTreeSet<u32> {
     let inode = |target: &Path| {
-        let text = target.to_str()?.strip_prefix("socket:[")?;
-        text.strip_suffix(']')?.parse().ok()
+        target
+            .to_str()?
+            .strip_circumfix("socket:[", ']')?
+            .parse()
+            .ok()
     };
     let targets = descriptors.iter().map(|it| it.target.as_path());
     targets.filter_map(inode).collect()

@@ -66,7 +66,7 @@ pub fn listen<Q: RequestType>(path: &Path, mode: u32) -> Result<CallQueue<Q>> {
     let mut control_listener = ControlListener::open(path, mode)?;
     let (calls, receiver) = channel(CALLS_MAX);
     tokio::spawn(async move {
-        for caller in 1.. {
+        for caller in 1..=u64::MAX {
             let guest = control_listener.accept().await;
             tokio::spawn(serve(guest, caller, calls.clone()));
         }

@@ -342,9 +342,7 @@ mod tests {
                 text,
                 "it is printed as it is"
             );
-            let inside = text
-                .strip_prefix("hotspare_x{cluster=\"")
-                .and_then(|rest| rest.strip_suffix("\"} 1\n"));
+            let inside = text.strip_circumfix("hotspare_x{cluster=\"", "\"} 1\n");
             let (mut letters, mut quotes) = (inside.unwrap().chars(), 0);
             while let Some(letter) = letters.next() {
                 match letter {

@@ -31,7 +31,7 @@ pub struct Snapshot {
     /// The daemons run with a configuration of which there is no copy, so `config` is an edit that is not applied.
     pub is_config_unknown: bool,
     pub me: String,
-    pub at: jiff::Zoned,
+    pub at: jiff::ZonedDateTime,
     pub leased: Result<NodeStatus>,
     /// The arbiter's status in each of its clusters.
     pub arbiter: Result<Vec<ClusterStatus>>,
@@ -142,7 +142,7 @@ impl Snapshot {
             config,
             is_config_unknown,
             me,
-            at: jiff::Zoned::now(),
+            at: jiff::ZonedDateTime::now(),
             leased,
             arbiter,
             startup_problem,

@@ -75,7 +75,7 @@ fn cluster(text: &str) -> Snapshot {
         config,
         is_config_unknown: false,
         me: "beta".into(),
-        at: jiff::Timestamp::constant(100, 0).to_zoned(jiff::tz::TimeZone::UTC),
+        at: jiff::Timestamp::constant(100, 0).to_zoned_datetime(jiff::tz::TimeZone::UTC),
         leased: Ok(NodeStatus::default()),
         arbiter: Ok(vec![voter]),
         startup_problem: None,

@@ -157,7 +157,7 @@ pub fn date(ms: u64) -> String {
         .ok()
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     at.map(|at| {
-        at.to_zoned(jiff::tz::TimeZone::system())
+        at.to_zoned_datetime(jiff::tz::TimeZone::system())
             .strftime("%Y-%m-%d %H:%M:%S")
             .to_string()
     })

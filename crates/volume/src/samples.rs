@@ -65,11 +65,10 @@ impl Sample {
             at: beginning(shape, page) + place / 8 * SECTOR,
             len: (place % 8 + 1) * SECTOR,
         };
-        Some(Sample {
+        shape.holds(range).then(|| Sample {
             range,
             sum: u32::try_from(sum).expect("four bytes"),
         })
-        .filter(|_| shape.holds(range))
     }
 }
 

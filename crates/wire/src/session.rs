@@ -27,7 +27,7 @@ pub use batch::Batch;
 
 use crate::replay::ReplayWindow;
 use crate::{DATAGRAM_MAX, VERSION};
-use blake2::digest::{FixedOutput, Mac, Update};
+use blake2::digest::{FixedOutput, KeyInit, Update};
 use blake2::{Blake2s256, Blake2sMac, Digest, digest::consts::U16};
 use hotspare_core::machines::{Boot, Machines, Source, Standing};
 use hotspare_core::{NodeId, time::nanos};
@@ -696,7 +696,7 @@ fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {
 /// Computes the MAC of an initiation. It only proves that the sender knows the public key of `receiver`.
 #[must_use]
 pub fn initiation_mac(receiver: &PublicKey, bytes: &[u8]) -> [u8; 16] {
-    let mut mac = <Blake2sMac<U16> as Mac>::new_from_slice(receiver).expect("32 bytes are a key");
+    let mut mac = Blake2sMac::<U16>::new_from_slice(receiver).expect("32 bytes are a key");
     Update::update(&mut mac, bytes);
     mac.finalize_fixed().into()
 }

@@ -205,7 +205,7 @@ impl Register {
                     return None;
                 }
                 if own.lease.is_some_and(|(value, _)| value.1 != ballot.1) {
-                    own.parked = Some(ballot).filter(|_| park).or(own.parked);
+                    own.parked = park.then_some(ballot).or(own.parked);
                     return Some(());
                 }
                 promise(state, id, ballot);

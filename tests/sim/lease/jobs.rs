@@ -121,10 +121,7 @@ fn cases(text: &str) -> Vec<Case<'_>> {
         case.steps
             .push(step.trim().split_once(' ').expect("verb and unit"));
         for word in after.unwrap_or_default().split_whitespace() {
-            match word
-                .strip_prefix('[')
-                .and_then(|word| word.strip_suffix(']'))
-            {
+            match word.strip_circumfix('[', ']') {
                 Some(word) => case.failed.insert(word),
                 None => case.active.insert(word),
             };

@@ -86,7 +86,7 @@ fn list(local: &ConfigState) -> Result<Exit> {
         let names: Vec<String> = nodes.map(|(name, _)| name).collect();
         let time = jiff::Timestamp::from_second(revision.time.cast_signed()).unwrap_or_default();
         let time = time
-            .to_zoned(jiff::tz::TimeZone::system())
+            .to_zoned_datetime(jiff::tz::TimeZone::system())
             .strftime("%F %T")
             .to_string();
         say!(

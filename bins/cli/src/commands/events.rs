@@ -74,7 +74,7 @@ fn render(record: &Value) -> String {
         .and_then(|us| jiff::Timestamp::from_microsecond(us).ok());
     let time = time
         .unwrap_or_default()
-        .to_zoned(jiff::tz::TimeZone::system())
+        .to_zoned_datetime(jiff::tz::TimeZone::system())
         .strftime("%b %d %H:%M:%S%.6f")
         .to_string();
     let [host, program, pid, message] =

@@ -176,7 +176,7 @@ fn restore(
                 received += body.len() as u64;
                 percent.store((received * 100 / total).min(99) as u8, Ordering::Relaxed);
             }
-            (_, body) => break String::from_utf8_lossy(&body).into_owned(),
+            (_, body) => break String::from_utf8_lossy_owned(body),
         }
     };
     drop(input);

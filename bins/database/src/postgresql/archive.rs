@@ -133,7 +133,7 @@ fn comparison(template: &str, name: &str) -> Option<String> {
     let test = template.split_once("&&")?.0.trim();
     let test = test
         .strip_prefix("test ")
-        .or_else(|| test.strip_prefix("[ ")?.strip_suffix(" ]"))?;
+        .or_else(|| test.strip_circumfix("[ ", " ]"))?;
     let target = test
         .strip_prefix("! -f ")
         .or_else(|| test.strip_prefix("! -e "))

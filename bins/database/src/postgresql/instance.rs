@@ -43,8 +43,8 @@ impl Instance {
     pub fn locate(name: &str) -> Result<Self> {
         let unit = Unit(name.into());
         let debian = name
-            .strip_prefix("postgresql@")
-            .and_then(|rest| rest.strip_suffix(".service")?.split_once('-'));
+            .strip_circumfix("postgresql@", ".service")
+            .and_then(|rest| rest.split_once('-'));
         let (config, programs) = match debian {
             Some((version, name)) => (
                 format!("/etc/postgresql/{version}/{name}").into(),

@@ -76,7 +76,7 @@ fn directive(line: &str) -> Option<(String, String)> {
         .split_once([' ', '\t'])
         .filter(|(name, _)| !name.starts_with('#'))?;
     let value = value.trim();
-    let quoted = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+    let quoted = |quote: char| value.strip_circumfix(quote, quote);
     let unescape = |text: &str| {
         text.split("\\\\")
             .map(|part| part.replace("\\\"", "\""))

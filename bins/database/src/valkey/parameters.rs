@@ -24,7 +24,7 @@ fn is_compared(name: &str) -> bool {
 /// Reads the settings through a connection of the default user.
 pub fn read(connection: &mut Connection) -> Result<Settings> {
     let mut settings = Settings::new();
-    for pair in connection.call(&["CONFIG", "GET", "*"])?.chunks_exact(2) {
+    for pair in connection.call(&["CONFIG", "GET", "*"])?.as_chunks::<2>().0 {
         if !is_compared(&pair[0]) {
             settings.extend(tls_file(super::TLS_FILES, &pair[0], &pair[1]));
             continue;

@@ -77,7 +77,7 @@ fn read_reply(input: &mut impl BufRead, depth: usize) -> std::io::Result<Reply> 
             let mut text = Vec::new();
             input.by_ref().take(length).read_to_end(&mut text)?;
             input.read_exact(&mut [0; 2])?;
-            Ok(vec![String::from_utf8_lossy(&text).into_owned()])
+            Ok(vec![String::from_utf8_lossy_owned(text)])
         }
         ("*", Ok(count)) if depth < DEPTH_MAX => {
             let items = (0..count)

@@ -221,7 +221,7 @@ mod tests {
         let mut download = Download::default();
         let mut now = Instant::now();
         let mut history: Vec<Vec<u8>> = Vec::new();
-        for version in [b'1', b'2'] {
+        for version in *b"12" {
             let mut offer = Offer {
                 contents: vec![vec![version; 30_000], Vec::new()],
                 ..Offer::default()

@@ -64,10 +64,8 @@ fn script_parses_and_never_injects_markup() {
     ] {
         assert!(!text.contains(way), "{way}");
     }
-    match Command::new("node").arg("--check").arg(&script).status() {
-        Ok(ended) => assert!(ended.success()),
-        Err(_) => eprintln!("Node.js is not installed; skipping the syntax check"),
-    }
+    let checked = Command::new("node").arg("--check").arg(&script).status();
+    assert!(checked.expect("Node.js is installed").success());
 }
 
 #[test]
@@ -75,8 +73,5 @@ fn page_removes_a_status_that_is_no_longer_updated() {
     let mut node = Command::new("node");
     node.current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["tests/cockpit.js", "../../integrations/cockpit/hotspare.js"]);
-    match node.status() {
-        Ok(ended) => assert!(ended.success()),
-        Err(_) => eprintln!("Node.js is not installed; skipping the test"),
-    }
+    assert!(node.status().expect("Node.js is installed").success());
 }

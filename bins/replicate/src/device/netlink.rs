@@ -1,7 +1,8 @@
 //! Configures the kernel's NBD client over generic netlink (linux/nbd-netlink.h).
 
 use crate::net::nbd::Export;
-use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_GENERIC};
+use netlink_sys::{Socket, SocketAddr};
+use nix::libc::NETLINK_GENERIC;
 use socket2::SockRef;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -61,7 +62,7 @@ fn find(attributes: &[u8], kind: u16) -> Option<&[u8]> {
 
 /// Sends `command` to `family` and returns the attributes of the reply, if any.
 fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut socket = Socket::new(NETLINK_GENERIC)?;
+    let socket = Socket::new(NETLINK_GENERIC)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
 

@@ -55,9 +55,11 @@ impl CrashRecord {
         let words = former
             .strip_prefix(identity.as_slice())
             .unwrap_or_default()
-            .chunks_exact(8);
-        let words = words
-            .map(|word| u64::from_ne_bytes(word.try_into().expect("a chunk has eight bytes")))
+            .as_chunks()
+            .0
+            .iter()
+            .copied()
+            .map(u64::from_ne_bytes)
             .collect();
 
         let mut file = File::options()

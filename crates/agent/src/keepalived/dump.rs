@@ -68,7 +68,7 @@ fn command(text: &str, ids: &str) -> Vec<String> {
             "--clear-groups",
         ]);
     }
-    match text.strip_prefix('\'').and_then(|it| it.strip_suffix('\'')) {
+    match text.strip_circumfix('\'', '\'') {
         Some(quoted) => words.extend(quoted.split("' '")),
         None => words.extend(["/bin/sh", "-c", text]), // a redirection such as `</dev/tcp/127.0.0.1/22`
     }

@@ -185,7 +185,7 @@ impl DiskGroup {
         let has_joined = matches!(voter.state, VoterState::Joining(_))
             && effects.needs_write
             && voter.stored.stage == JoinStage::Joined;
-        self.running = Some(voter).filter(|_| !has_joined);
+        self.running = (!has_joined).then_some(voter);
 
         if !effects.needs_write && next.released == sector.released {
             self.outbox.append(&mut effects.messages);

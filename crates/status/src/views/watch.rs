@@ -16,7 +16,7 @@ const INDENT: &str = "         ";
 pub fn watch() -> Result<Exit> {
     let mut out = std::io::stdout();
     loop {
-        let time = jiff::Zoned::now().strftime("%H:%M:%S").to_string();
+        let time = jiff::ZonedDateTime::now().strftime("%H:%M:%S").to_string();
         let text = Snapshot::collect_with_details().map_or_else(
             |failure| format!("UNKNOWN  {failure}\n"),
             |snapshot| super::screen::render(&snapshot, &assess(&snapshot), out.is_terminal()),

@@ -547,7 +547,7 @@ fn f3_holder_fences_peer_voter_before_expiry() {
         cluster.gates = false;
         cluster.input(A, Input::FenceEnded { target, proven });
         cluster.run(5000);
-        assert_eq!(cluster.primary_node(), Some(A).filter(|_| proven));
+        assert_eq!(cluster.primary_node(), proven.then_some(A));
         assert!(
             !proven || fence_actions(&cluster).len() == 1,
             "it is off: {:?}",
