@@ -93,10 +93,7 @@ impl FenceDevice<'_> {
             .rev()
             .find(|line| !line.trim().is_empty())
             .unwrap_or("no output");
-        let missing_path = self
-            .missing_path()
-            .map(|why| format!("; {why}"))
-            .unwrap_or_default();
+        let missing_path = self.missing_path().map_or_default(|why| format!("; {why}"));
         format!(
             "{} {}: {end}: {}{missing_path}",
             self.name(),

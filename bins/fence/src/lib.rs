@@ -81,9 +81,7 @@ pub fn main() -> ExitCode {
 
 fn devices<'a>(config: &Config, node: &'a Node) -> Vec<FenceDevice<'a>> {
     // A pill records its sender. The ID is zero on an operator's machine that is not a node.
-    let me = identity::this_node(config, None)
-        .map(|me| me.id)
-        .unwrap_or_default();
+    let me = identity::this_node(config, None).map_or_default(|me| me.id);
     let device = |fence| FenceDevice {
         fence,
         node: &node.name,

@@ -105,8 +105,7 @@ fn give_up(failed: &str) -> Result<Exit> {
     }
 
     let how = std::env::var("MONITOR_SERVICE_RESULT")
-        .map(|how| format!(" ({})", how.replace("success", "a dependency failed")))
-        .unwrap_or_default();
+        .map_or_default(|how| format!(" ({})", how.replace("success", "a dependency failed")));
     let request = ControlRequest::GiveUp {
         group: group.into(),
         what: if unit.is_empty() {

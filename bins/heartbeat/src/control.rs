@@ -162,7 +162,6 @@ fn format_event(line: &str) -> String {
     let state = peers::state_name(event.state);
     let was = event
         .was
-        .map(|was| format!(" (was {})", peers::state_name(was)))
-        .unwrap_or_default();
+        .map_or_default(|was| format!(" (was {})", peers::state_name(was)));
     format!("{peer} {link} {state}{was}, {reception}, round trip {rtt}, loss {loss_percent} %\n")
 }

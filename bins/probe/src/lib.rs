@@ -87,7 +87,7 @@ fn watch(args: &Args) -> Result<Exit> {
                 notify::ready("healthy");
             }
             Some(ProbeVerdict::Down) => {
-                let why = result.err().map(|it| it.to_string()).unwrap_or_default();
+                let why = result.err().map_or_default(|it| it.to_string());
                 let message = format!("{group}: {probe} failed {fall} times in a row: {why}");
                 let fields = [("GROUP", group.clone()), ("PROBE", probe)];
                 record(

@@ -29,9 +29,7 @@ fn call(
     limit: Option<Duration>,
 ) -> Result<EngineReply> {
     let mut client = connect(volume, request)?;
-    let suffix = limit
-        .map(|limit| format!(" (timeout {} s)", limit.as_secs()))
-        .unwrap_or_default();
+    let suffix = limit.map_or_default(|limit| format!(" (timeout {} s)", limit.as_secs()));
     let notice = || say_error!("hotspare-replicate: waiting for {what}{suffix}");
     ensure!(
         hotspare_ipc::wait_readable(client.socket(), limit, notice),

@@ -188,8 +188,7 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
 
         let rebuild = open::rebuild_command(group, volume, &me.name);
         let rebuild = rebuild
-            .map(|it| format!("if another replica is in sync, run `{it}`; otherwise "))
-            .unwrap_or_default();
+            .map_or_default(|it| format!("if another replica is in sync, run `{it}`; otherwise "));
         let status = format!(
             "waiting for the replica on {} to be created: {rebuild}run `hotspare volume create {volume}`, with \
              --first on the node that has the data",

@@ -224,16 +224,13 @@ fn zone_options(config: &Config) -> Vec<String> {
 
 /// Returns firewalld's `--zone` option for each link of this node. It is empty for the default zone.
 fn link_zones(config: &Config, scope: &[&str]) -> Vec<String> {
-    let links = identity::this_node(config, None)
-        .map(|me| me.links.clone())
-        .unwrap_or_default();
+    let links = identity::this_node(config, None).map_or_default(|me| me.links.clone());
     let zone = |interface: String| {
         let zone = output(
             "firewall-cmd",
             &[scope, &[&format!("--get-zone-of-interface={interface}")]].concat(),
         );
-        zone.map(|zone| format!(" --zone={}", zone.trim()))
-            .unwrap_or_default()
+        zone.map_or_default(|zone| format!(" --zone={}", zone.trim()))
     };
     let mut zones: Vec<String> = links.iter().filter_map(interface_of).map(zone).collect();
     zones.dedup();

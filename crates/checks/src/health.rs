@@ -54,8 +54,7 @@ pub fn render(found: &[Finding], colour: bool) -> String {
         let of = finding
             .group
             .as_ref()
-            .map(|group| format!(" ({group})"))
-            .unwrap_or_default();
+            .map_or_default(|group| format!(" ({group})"));
         format!(
             "{grade}  {}{of}: {}\n  action  {}\n",
             finding.what, finding.text, finding.next

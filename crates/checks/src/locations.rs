@@ -24,10 +24,7 @@ pub fn resolve(path: &Path) -> Option<PathBuf> {
 
 /// Rejects unsafe places. Those that the cluster already uses do not block an unrelated change.
 pub fn ensure_safe(config: &Config) -> Result {
-    let existing = active::last_applied()
-        .as_ref()
-        .map(problems)
-        .unwrap_or_default();
+    let existing = active::last_applied().as_ref().map_or_default(problems);
     let new: Vec<String> = problems(config)
         .difference(&existing)
         .take(limits::SHOWN)

@@ -292,9 +292,8 @@ pub fn set_backing(text: &str, group: &str, name: &str, node: &str, path: &str) 
     let metadata = parse(text)?
         .volume(name)
         .and_then(|(_, volume)| volume.backings.get(node)?.metadata.clone());
-    let metadata = metadata
-        .map(|file| format!(" metadata={}", quoted(&file.to_string_lossy())))
-        .unwrap_or_default();
+    let metadata =
+        metadata.map_or_default(|file| format!(" metadata={}", quoted(&file.to_string_lossy())));
     edit_group(text, group, |block| {
         for volume in block
             .iter_mut()

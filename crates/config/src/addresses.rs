@@ -374,11 +374,8 @@ mod tests {
 
     #[test]
     fn unusable_floating_addresses_are_rejected() {
-        let why = |text: &str| {
-            check_floating(net(text).unwrap())
-                .map(|(message, _)| message)
-                .unwrap_or_default()
-        };
+        let why =
+            |text: &str| check_floating(net(text).unwrap()).map_or_default(|(message, _)| message);
         for (text, word) in [
             ("192.0.2.0/24", "network"),
             ("192.0.2.255/24", "broadcast"),

@@ -210,9 +210,7 @@ mod tests {
             ("cluster \"demo\"\n<<<<<<< HEAD", "git"),
         ];
         for (text, name) in all {
-            let found = detect_format(text, |_| false)
-                .map(|problem| problem.message)
-                .unwrap_or_default();
+            let found = detect_format(text, |_| false).map_or_default(|problem| problem.message);
             assert!(found.contains(name), "{text}: {found}");
         }
         assert_eq!(

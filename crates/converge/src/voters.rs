@@ -30,7 +30,7 @@ impl VoterChanges {
 
 fn advance(lease: Option<&NodeStatus>) -> Result {
     let clusters = control::arbiter_status().unwrap_or_default();
-    let mut reports = lease.map(|it| it.voter_changes.clone()).unwrap_or_default();
+    let mut reports = lease.map_or_default(|it| it.voter_changes.clone());
     if reports.is_empty() && clusters.iter().all(|it| it.voter_changes.is_empty()) {
         return Ok(());
     }

@@ -48,8 +48,7 @@ pub struct DrillPlan<'a> {
 /// Returns the command-line name of a fault.
 pub fn fault_name(what: Fault) -> String {
     what.to_possible_value()
-        .map(|value| value.get_name().to_owned())
-        .unwrap_or_default()
+        .map_or_default(|value| value.get_name().to_owned())
 }
 
 fn not_started(why: impl std::fmt::Display) -> Failure {
@@ -78,8 +77,7 @@ impl<'a> DrillPlan<'a> {
         require_ok(snapshot, state)?;
         let primary = state
             .primary()
-            .map(|primary| primary.name.clone())
-            .unwrap_or_default();
+            .map_or_default(|primary| primary.name.clone());
 
         let also: Vec<&GroupState> = match what {
             Fault::Switchover | Fault::Disk => Vec::new(),

@@ -76,7 +76,7 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
     };
     let (mut own, mut taken) = (given.to_vec(), Vec::new());
     let mut accepted = BTreeSet::new();
-    for group in node::config().map(|it| it.groups).unwrap_or_default() {
+    for group in node::config().map_or_default(|it| it.groups) {
         let is_own = group.units.iter().any(|it| given.contains(it));
         if is_own {
             accepted.extend(load::<Accepted>(&group, "accepted")?.data);

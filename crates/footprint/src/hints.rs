@@ -234,8 +234,7 @@ fn names(unit: &Unit) -> BTreeSet<String> {
     let start = unit
         .commands(&["ExecStart"])
         .first()
-        .map(command_line)
-        .unwrap_or_default();
+        .map_or_default(command_line);
     let program = start
         .split(' ')
         .next()

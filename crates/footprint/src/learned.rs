@@ -236,9 +236,8 @@ impl Learned {
         open: &[PathBuf],
         scope: &LocalScope,
     ) -> BTreeMap<String, String> {
-        let independent = node::config()
-            .map(|config| independent_mounts(&config, group))
-            .unwrap_or_default();
+        let independent =
+            node::config().map_or_default(|config| independent_mounts(&config, group));
         let mut foreign = BTreeMap::new();
         for file in open {
             // Another group's volume is never accessed, so only an open file shows its use.

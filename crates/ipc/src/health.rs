@@ -145,7 +145,7 @@ pub fn bad_for(group: &str, found: &[Finding]) -> String {
         Some(full) if full.lacks_space && full.group.is_some() => {
             format!("{} ({})", full.describe(), full.next)
         }
-        _ => bad.map(Finding::describe).unwrap_or_default(),
+        _ => bad.map_or_default(Finding::describe),
     }
 }
 

@@ -27,9 +27,7 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
         return hotspare_volume_steps::backup::run(volume, to);
     }
 
-    let me = identity::this_node(&config, None)
-        .map(|me| me.name.as_str())
-        .unwrap_or_default();
+    let me = identity::this_node(&config, None).map_or_default(|me| me.name.as_str());
     let confirmation = command.confirmation();
     if let VolumeCommand::Restore { from, .. } = &mut command {
         *from = from.canonicalize().cannot(Exit::Usage, "read", &from)?;

@@ -214,8 +214,7 @@ impl Login {
         let password = self
             .password
             .as_ref()
-            .map(|password| format!("{password}\n"))
-            .unwrap_or_default();
+            .map_or_default(|password| format!("{password}\n"));
         Exchange::start(&mut command, password + input, timeouts).map_err(|error| {
             match self.destination {
                 Some(_) => RemoteError::new(Exit::Unavailable, format!("cannot run ssh: {error}")),

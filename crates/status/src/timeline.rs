@@ -156,12 +156,11 @@ pub fn date(ms: u64) -> String {
     let at = i64::try_from(ms)
         .ok()
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    at.map(|at| {
+    at.map_or_default(|at| {
         at.to_zoned_datetime(jiff::tz::TimeZone::system())
             .strftime("%Y-%m-%d %H:%M:%S")
             .to_string()
     })
-    .unwrap_or_default()
 }
 
 /// Builds the timeline of the takeover in `epoch`, or of the last one, from all reachable nodes.
@@ -214,8 +213,7 @@ fn build(
     let from = own()
         .filter(|it| it.at <= granted.at && it.is_any(&[id::ACQUIRED, id::ARBITER_REGISTER]))
         .rfind(|it| group.candidates.contains(&it.holder) && it.epoch() != epoch)
-        .map(|it| it.holder.clone())
-        .unwrap_or_default();
+        .map_or_default(|it| it.holder.clone());
 
     let later = |id| with_id(id).filter(|it| it.at >= granted.at);
     let up = later(id::ROLE_UP).find(|it| it.epoch() == epoch);
@@ -433,8 +431,7 @@ impl Timeline {
         let answered = self
             .answered_ms
             .filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000)
-            .map(|ms| format!("; first response to a client after {}", span(ms)))
-            .unwrap_or_default();
+            .map_or_default(|ms| format!("; first response to a client after {}", span(ms)));
 
         match self.out_ms {
             Some(out) => {

@@ -29,9 +29,7 @@ pub fn mount_points() -> Result<Vec<PathBuf>> {
 
 impl LocalScope {
     pub fn read() -> Result<LocalScope> {
-        let groups = node::config()
-            .map(|config| config.groups)
-            .unwrap_or_default();
+        let groups = node::config().map_or_default(|config| config.groups);
         let points = groups
             .iter()
             .flat_map(|group| group.mounts())

@@ -115,7 +115,7 @@ impl Page {
         {
             let _ = write!(text, " ({name}: {cell})");
         }
-        let tag = row.first().map(String::as_str).unwrap_or_default();
+        let tag = row.first().map_or_default(String::as_str);
         let _ = write!(self.out, ".TP\n{}{}", lines(tag), lines(&text));
     }
 }

@@ -293,7 +293,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
         .takeover
         .as_ref()
         .filter(|it| it.promotion == promotion);
-    let mut queued = earlier.map(|it| it.queued.clone()).unwrap_or_default();
+    let mut queued = earlier.map_or_default(|it| it.queued.clone());
     let mut has_gap = match (inherited, earlier) {
         (None, _) => false,
         (Some(_), Some(takeover)) => takeover.has_gap,

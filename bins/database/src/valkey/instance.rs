@@ -85,9 +85,7 @@ fn directive(line: &str) -> Option<(String, String)> {
     };
     Some((
         name.to_lowercase(),
-        quoted('"')
-            .map(unescape)
-            .unwrap_or_else(|| quoted('\'').unwrap_or(value).into()),
+        quoted('"').map_or_else(|| quoted('\'').unwrap_or(value).into(), unescape),
     ))
 }
 

@@ -99,10 +99,7 @@ impl<D: Reservations> Reservations for Paths<D> {
     }
 
     fn keys(&mut self) -> Vec<u64> {
-        self.all
-            .first_mut()
-            .map(|(_, path)| path.keys())
-            .unwrap_or_default()
+        self.all.first_mut().map_or_default(|(_, path)| path.keys())
     }
 }
 

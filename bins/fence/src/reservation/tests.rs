@@ -82,8 +82,7 @@ impl Reservations for FakePath<'_> {
 
     fn keys(&mut self) -> Vec<u64> {
         self.lun()
-            .map(|lun| lun.keys.values().copied().collect())
-            .unwrap_or_default()
+            .map_or_default(|lun| lun.keys.values().copied().collect())
     }
 }
 

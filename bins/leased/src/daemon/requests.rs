@@ -196,7 +196,7 @@ impl Daemon {
                 set,
                 noted,
             } => self.ask(&group, client, out, |run, _| {
-                let noted = noted.map(Checkpoint::from_bits).unwrap_or_default();
+                let noted = noted.map_or_default(Checkpoint::from_bits);
                 run.replicas.request_set(
                     client.id,
                     &volume,

@@ -94,9 +94,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("old.begun"), recorded).unwrap();
         let base = include_str!("../../../../kdl-examples/three-node.kdl");
-        let line = unit
-            .map(|unit| format!("replica \"{unit}\" first=\"alpha\";"))
-            .unwrap_or_default();
+        let line = unit.map_or_default(|unit| format!("replica \"{unit}\" first=\"alpha\";"));
         let text = format!(
             "{base}group \"{group}\" {{ candidates \"alpha\" \"beta\"; unit \"a.service\"; {line} }}\n"
         );

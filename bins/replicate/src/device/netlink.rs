@@ -128,9 +128,7 @@ pub fn connect(
         &attribute(NBD_SOCK_FD, &fd.to_ne_bytes()),
     );
     let attributes = [
-        index
-            .map(|index| attribute(NBD_ATTR_INDEX, &index.to_ne_bytes()))
-            .unwrap_or_default(),
+        index.map_or_default(|index| attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())),
         attribute(NBD_ATTR_SIZE_BYTES, &export.size.to_ne_bytes()),
         attribute(
             NBD_ATTR_BLOCK_SIZE_BYTES,

@@ -270,11 +270,7 @@ impl Relay {
             log,
             device,
             ..
-        } in self
-            .lender
-            .take()
-            .map(Lender::into_clients)
-            .unwrap_or_default()
+        } in self.lender.take().map_or_default(Lender::into_clients)
         {
             let added = Connection::resume(socket, &log)
                 .and_then(|client| self.add_session(Box::new(client), device));

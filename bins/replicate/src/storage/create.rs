@@ -218,8 +218,7 @@ fn write_metadata(
     content.sectors = sectors;
     content.history.checkpoint = epoch
         .filter(|epoch| epoch.0 > 0)
-        .map(Checkpoint::last_of)
-        .unwrap_or_default();
+        .map_or_default(Checkpoint::last_of);
     backing.write_all(0, &content)?;
     Ok(backing.capacity)
 }

@@ -148,8 +148,7 @@ fn metadata_error(
         MetadataError::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
         MetadataError::Damaged | MetadataError::Invalid => {
             let rebuild = rebuild
-                .map(|rebuild| format!("`{rebuild} --overwrite`, or without SSH, "))
-                .unwrap_or_default();
+                .map_or_default(|rebuild| format!("`{rebuild} --overwrite`, or without SSH, "));
             format!(
                 "If `hotspare status` shows another replica in sync, run {rebuild}`hotspare volume create {volume} \
                  --again`. Only if no other replica is usable, add --first to `volume create`, which overwrites the \

@@ -137,9 +137,7 @@ mod tests {
         let settings = StartSettings::parse("Environment=CONFIG=/etc/haproxy/a.cfg EMPTY=\n", "");
         let ask = |command: &str| {
             let words: Vec<String> = command.split(' ').map(str::to_owned).collect();
-            test_command(&words, &settings)
-                .map(|words| words.join(" "))
-                .unwrap_or_default()
+            test_command(&words, &settings).map_or_default(|words| words.join(" "))
         };
         for (command, test) in [
             (

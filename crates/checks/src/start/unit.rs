@@ -292,8 +292,7 @@ mod tests {
             .or_else(|| settings.unknown_supplementary_group())
             .or_else(|| settings.missing_output_directory(&is_primary_only))
             .or_else(|| settings.foreign_address(&[IpAddr::from([192, 0, 2, 10])]))
-            .map(|problem| problem.text)
-            .unwrap_or_default()
+            .map_or_default(|problem| problem.text)
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl Facts {
         }
 
         let mut facts = Facts {
-            me: node.map(|it| it.name.clone()).unwrap_or_default(),
+            me: node.map_or_default(|it| it.name.clone()),
             lacks_registers: matches!(directory.try_exists(), Ok(false)),
             register_directory: directory,
             is_generated: super::generated::is_generated(file),

@@ -25,7 +25,7 @@ fn outcome(group: &Group, me: &str, lost: &[String], seen: &Observation) -> Stri
 
     let voter = seen.voter.as_ref();
     let record = voter.and_then(|status| status.group(&group.name)?.record());
-    let mut in_sync = record.map(|it| it.copies.clone()).unwrap_or_default();
+    let mut in_sync = record.map_or_default(|it| it.copies.clone());
     let is_known = !in_sync.is_empty();
     in_sync.retain(|node| !lost.contains(node));
 

@@ -205,7 +205,7 @@ impl Adoption {
         sets.sort_by_key(|set| !first_given.is_some_and(|ip| set.ips().contains(&ip)));
         let is_adopted = |net: &IpNetwork| sets.iter().any(|set| set.ips().contains(&net.ip()));
         options.args.addresses.retain(|net| !is_adopted(net));
-        let mut first_ips = sets.first().map(Set::ips).unwrap_or_default();
+        let mut first_ips = sets.first().map_or_default(Set::ips);
         first_ips.extend(options.args.addresses.iter().map(IpNetwork::ip));
         if let Some(set) = sets.iter().find(|set| set.ips().is_empty()) {
             refuse!(
@@ -427,7 +427,7 @@ impl Adoption {
     /// Adds the steps that check that only the primaries answer for the addresses.
     pub fn check_addresses(&self, plan: &mut Plan, text: &str) {
         let mut addresses = Vec::new();
-        for group in parse(text).map(|it| it.groups).unwrap_or_default() {
+        for group in parse(text).map_or_default(|it| it.groups) {
             let ips = group.addresses.iter().map(|it| it.net.ip());
             addresses.extend(ips.map(|ip| AdoptedAddress {
                 group: group.name.clone(),

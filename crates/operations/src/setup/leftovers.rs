@@ -115,7 +115,7 @@ mod tests {
         let args = Setup::from_arg_matches(&parser.get_matches_from(words.split_whitespace()));
         let found = BTreeMap::from([("/srv/site".to_owned(), "web.service".to_owned())]);
         let result = leftovers.ensure_none(&args.unwrap(), found.iter());
-        result.err().map(|it| it.to_string()).unwrap_or_default()
+        result.err().map_or_default(|it| it.to_string())
     }
 
     #[test]

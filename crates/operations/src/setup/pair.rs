@@ -190,7 +190,7 @@ pub fn summary(pair: &PairOptions, disk: Option<&DiskPlan>) -> String {
                 --takeover-from`.\n"
             .into();
     }
-    disk.map(DiskPlan::summary).unwrap_or_default()
+    disk.map_or_default(DiskPlan::summary)
 }
 
 #[cfg(test)]

@@ -26,9 +26,7 @@ pub fn render_config(
             .destinations
             .get(node)
             .filter(|destination| *destination != node);
-        let ssh = destination
-            .map(|destination| format!(" ssh={}", quoted(destination)))
-            .unwrap_or_default();
+        let ssh = destination.map_or_default(|destination| format!(" ssh={}", quoted(destination)));
         text += &format!(
             "node {} key=\"{}\"{ssh} {{ {links}}}\n",
             quoted(node),

@@ -214,9 +214,7 @@ impl Deployment {
             let in_sync = Condition::DatabaseInSync {
                 candidates: self.candidates.clone(),
             };
-            let groups = parse(&self.text)
-                .map(|config| config.groups)
-                .unwrap_or_default();
+            let groups = parse(&self.text).map_or_default(|config| config.groups);
             // In strict mode, no write completes without a standby.
             let is_strict = groups
                 .iter()

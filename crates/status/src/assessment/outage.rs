@@ -289,8 +289,7 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
 
     let since = state
         .served_ms
-        .map(|ms| format!(" since {} ({})", snapshot.clock_time(ms), span(ms)))
-        .unwrap_or_default();
+        .map_or_default(|ms| format!(" since {} ({})", snapshot.clock_time(ms), span(ms)));
     let problems = state.candidates.iter().map(CandidateState::problem);
     // If no candidate reports at all, this node may be the one that is partitioned.
     let Some(reachable) = state.reporting().next() else {

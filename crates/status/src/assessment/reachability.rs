@@ -53,8 +53,7 @@ fn outage(state: &GroupState) -> Option<Diagnosis> {
     } else {
         let duration = observed
             .outage_ms
-            .map(|ms| format!(" (for {})", span(ms)))
-            .unwrap_or_default();
+            .map_or_default(|ms| format!(" (for {})", span(ms)));
         finding!(Unreachable, "{name} is unreachable on {on}{duration}")
     };
     Some(finding.on(on).because(why).advise(next))

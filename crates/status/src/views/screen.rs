@@ -120,9 +120,8 @@ fn last_takeover(group: &GroupState, named: bool, snapshot: &Snapshot) -> Option
     let failed = group
         .candidate(&moved.from)
         .and_then(|candidate| candidate.failed.as_ref());
-    let failed = failed
-        .map(|failed| format!(", {} failed", failed_subject(&failed.what)))
-        .unwrap_or_default();
+    let failed =
+        failed.map_or_default(|failed| format!(", {} failed", failed_subject(&failed.what)));
     let at = snapshot.clock_time(moved.ms);
     let out = span(moved.out_ms);
     Some(format!(

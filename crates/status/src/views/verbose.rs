@@ -92,8 +92,7 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
     let holder = group.holder.as_deref().unwrap_or("none");
     let left = group
         .left_ms
-        .map(|ms| format!(", lease {ms} of {} ms left", group.lease_ms))
-        .unwrap_or_default();
+        .map_or_default(|ms| format!(", lease {ms} of {} ms left", group.lease_ms));
     let _ = writeln!(
         text,
         "  primary     {} (epoch {}{left})",

@@ -48,8 +48,7 @@ fn render_group(group: &VoterGroup, paint: &Paint, text: &mut String) {
     let epoch = record.epoch;
     let left = record
         .left_ms
-        .map(|ms| format!(", lease {ms} ms left"))
-        .unwrap_or_default();
+        .map_or_default(|ms| format!(", lease {ms} ms left"));
     let holder_text = match (&record.holder, &record.recorded) {
         (Some(holder), _) => paint.bold(holder),
         (None, Some(last)) => format!("{}; the last was {last}", paint.bold("none")),

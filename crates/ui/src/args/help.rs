@@ -168,10 +168,7 @@ fn list_commands(all: &Command, sections: Sections) -> String {
     for (heading, names) in sections.iter().filter(|(_, names)| !names.is_empty()) {
         text += &format!("\n {heading}\n");
         for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
-            let about = command
-                .get_about()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let about = command.get_about().map_or_default(ToString::to_string);
             text += &format!(
                 "  {literal}{:width$}{literal:#}  {about}\n",
                 command.get_name()
@@ -209,8 +206,7 @@ pub fn add_examples(command: Command) -> Command {
     let header = *command.get_styles().get_header();
     let earlier = command
         .get_after_help()
-        .map(|text| format!("{text}\n\n"))
-        .unwrap_or_default();
+        .map_or_default(|text| format!("{text}\n\n"));
     command.after_help(format!("{earlier}{header}Examples:{header:#}{lines}"))
 }
 

@@ -519,9 +519,7 @@ impl World {
                         },
                     );
                 }
-                let data = bytes
-                    .map(|source| self.bytes_of(node, range, source))
-                    .unwrap_or_default();
+                let data = bytes.map_or_default(|source| self.bytes_of(node, range, source));
                 self.send(
                     (node, index(peer)),
                     session,
