@@ -1,4 +1,4 @@
-# Checks, uplinks and standby units follow an edit on both candidates, and the group stays where it is.
+# Checks, uplinks and standby units follow an edit on both candidates.
 # lab-packages: openssh-server
 # lab-config: outage-budget "6s"
 # lab-slow: yes
@@ -20,22 +20,26 @@ def edit(lines):
     alpha.copy_text(CONFIG, original.replace('unit "nginx.service"', f'unit "nginx.service"; {lines}'))
 
 
-for host, port, unit in ((3, "192.0.2.4:22", "spare@a"), (4, "127.0.0.1:22", "spare@b")):
+for host, port, unit in (("127.0.0.1", "192.0.2.4:22", "spare@a"), ("192.0.2.4", "127.0.0.1:22", "spare@b")):
     with subtest(f"the lines for {unit} take effect"):
-        edit(f'uplink "ping" "192.0.2.{host}"; check "tcp" "{port}"; standby-unit "{unit}.service"')
+        edit(f'uplink "ping" "{host}"; check "tcp" "{port}"; standby-unit "{unit}.service"')
         alpha.succeed("hotspare push", timeout=120)
         for node in (alpha, beta):
-            node.wait_until_succeeds(f"pgrep -a hotspare-probe | grep 'ping 192.0.2.{host}' && pgrep -a hotspare-probe | grep 'tcp {port}'", timeout=5)
+            node.wait_until_succeeds(f"pgrep -a hotspare-probe | grep 'ping {host}' && pgrep -a hotspare-probe | grep 'tcp {port}'", timeout=5)
         beta.wait_until_succeeds(f"systemctl is-active {unit}", timeout=5)
         alpha.fail(f"systemctl is-active {unit}")
         alpha.succeed("hotspare status --wait 20s")
 beta.fail("systemctl is-active spare@a")
 
-with subtest("an uplink that does not answer is refused, and its removal moves nothing"):
+with subtest("an uplink that does not answer is refused, and moves nothing if it is forced"):
     edit('uplink "ping" "192.0.2.253"')
     t.assertIn("new check ping 192.0.2.253 fails", alpha.fail("hotspare push"))
     alpha.succeed("hotspare push --force", timeout=120)
     alpha.wait_until_fails("hotspare status", timeout=30)
+    t.assertEqual(invocations(alpha, "cluster-lease.service", "nginx.service"), gate)
+
+# The group can move here, because the standby loses the failing uplink first (docs/guarantees.md).
+with subtest("the removal of a failing uplink ends its reports"):
     edit("")
     alpha.succeed("hotspare push", timeout=120)
     for node in (alpha, beta):
@@ -43,4 +47,3 @@ with subtest("an uplink that does not answer is refused, and its removal moves n
     alpha.succeed("sleep 20; hotspare status --wait 20s")
     for node in (alpha, beta):
         t.assertEqual(node.succeed("systemctl --failed --quiet"), "")
-t.assertEqual(invocations(alpha, "cluster-lease.service", "nginx.service"), gate)
