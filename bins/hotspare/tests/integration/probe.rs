@@ -6,8 +6,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 fn probe(arguments: &[&str]) -> (i32, String) {
-    let output = Command::cargo_bin("hotspare-probe")
-        .unwrap()
+    let output = Command::new(env!("CARGO_BIN_EXE_hotspare-probe"))
         .args(arguments)
         .timeout(Duration::from_secs(20))
         .output();
