@@ -32,7 +32,8 @@ fn apply_size(size: &Spanned<String>, volume: &mut Volume, problems: &mut Vec<Pr
     volume.size = parse_bytes(&size.value).filter(|bytes| (SIZE_MIN..1 << 50).contains(bytes));
     if volume.size.is_none() {
         let message = format!("invalid value \"{}\" for `size`", size.value);
-        let help = "use at least \"32MiB\", for example \"20GiB\"";
+        let help =
+            "use a whole number of MiB, GiB or TiB, such as \"20GiB\", and at least \"32MiB\"";
         report(problems, size.span, message, help);
     }
     let mut backings = volume.backings.values();
@@ -60,6 +61,8 @@ mod tests {
         let file = "unit a.service; volume v { backing \"/var/lib/v.img\"; create size=\"1GiB\" }";
         let config = parse(file).unwrap();
         assert_eq!(config.groups[0].volumes[0].size, Some(1 << 30));
+        let config = parse(&file.replace("1GiB", "2TiB")).unwrap();
+        assert_eq!(config.groups[0].volumes[0].size, Some(2 << 40));
 
         for (group, error) in [
             ("import-from witness".into(), "not a candidate"),

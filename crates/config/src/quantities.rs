@@ -88,6 +88,7 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
         "kib" | "k" => 10,
         "mib" | "m" => 20,
         "gib" | "g" => 30,
+        "tib" | "t" => 40,
         _ => return None,
     };
     text[..digits].parse::<u64>().ok()?.checked_mul(1 << shift)
