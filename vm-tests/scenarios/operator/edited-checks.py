@@ -1,4 +1,4 @@
-# Checks, uplinks and standby units follow an edit on both candidates.
+# Checks, uplinks and standby units follow an edit on both candidates, and the group stays where it is.
 # lab-packages: openssh-server
 # lab-config: outage-budget "6s"
 # lab-slow: yes
@@ -31,15 +31,11 @@ for host, port, unit in (("127.0.0.1", "192.0.2.4:22", "spare@a"), ("192.0.2.4",
         alpha.succeed("hotspare status --wait 20s")
 beta.fail("systemctl is-active spare@a")
 
-with subtest("an uplink that does not answer is refused, and moves nothing if it is forced"):
+with subtest("an uplink that does not answer is refused, and its removal moves nothing"):
     edit('uplink "ping" "192.0.2.253"')
     t.assertIn("new check ping 192.0.2.253 fails", alpha.fail("hotspare push"))
     alpha.succeed("hotspare push --force", timeout=120)
     alpha.wait_until_fails("hotspare status", timeout=30)
-    t.assertEqual(invocations(alpha, "cluster-lease.service", "nginx.service"), gate)
-
-# The group can move here, because the standby loses the failing uplink first (docs/guarantees.md).
-with subtest("the removal of a failing uplink ends its reports"):
     edit("")
     alpha.succeed("hotspare push", timeout=120)
     for node in (alpha, beta):
@@ -47,3 +43,4 @@ with subtest("the removal of a failing uplink ends its reports"):
     alpha.succeed("sleep 20; hotspare status --wait 20s")
     for node in (alpha, beta):
         t.assertEqual(node.succeed("systemctl --failed --quiet"), "")
+t.assertEqual(invocations(alpha, "cluster-lease.service", "nginx.service"), gate)

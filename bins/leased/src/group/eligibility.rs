@@ -308,10 +308,13 @@ impl GroupDriver {
         self.eligibility.margins.expire(now);
         self.lease.note_served(self.peers.is_served());
 
+        // An edit of the checks reaches one node after another, and a removed uplink reports until its unit has stopped.
+        // The full hold-down time applies meanwhile.
         let mut checks = self.eligibility.checks.values();
-        let fails_checks = checks.any(|(_, failure)| failure.is_some());
+        let fails_checks = checks.any(|(_, failure)| failure.is_some())
+            || (self.fitness.all_probes_fail() && !self.config.uplinks.is_empty());
         self.lease
-            .note_failing_checks(fails_checks || self.fitness.all_probes_fail());
+            .note_failing_checks(fails_checks && self.peers.all_have(config));
 
         let mut observed = self.failed_checks();
         for reason in self.eligibility.reported.values().flatten() {

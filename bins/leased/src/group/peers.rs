@@ -1,6 +1,7 @@
 //! The latest report of each other candidate.
 
 use crate::services::attempts::Attempt;
+use hotspare_config::Config;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_wire::CandidateReport;
@@ -56,6 +57,11 @@ impl PeerReports {
 
     pub fn get(&self, node: NodeId) -> Option<&CandidateReport> {
         Some(&self.peers.get(&node)?.report)
+    }
+
+    pub fn all_have(&self, config: &Config) -> bool {
+        let mut peers = self.peers.values();
+        peers.all(|peer| peer.report.has_config(config.digest, config.settings))
     }
 
     pub fn has_reported_since(&self, node: NodeId, time: Timestamp) -> bool {
