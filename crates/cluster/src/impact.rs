@@ -37,7 +37,9 @@ pub fn check(generation: &Generation, origin: Origin) -> Result<Vec<String>> {
             .affected_primary(group)
             .is_some_and(|it| it != facts.me)
         {
-            let volumes = deployment::in_effect(group).volumes;
+            // A volume that keeps its backings is being renamed, which the standbys do first.
+            let mut volumes = deployment::in_effect(group).volumes;
+            volumes.retain(|old| after.volumes().all(|(_, new)| new.backings != old.backings));
             facts
                 .open_volumes
                 .extend(volumes.into_iter().map(|it| it.name));
