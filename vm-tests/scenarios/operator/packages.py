@@ -81,7 +81,7 @@ with subtest("a changed file is in force everywhere, or nowhere"):
     still(beta)
     alpha.succeed(f"sed -i 's/^cluster .*/cluster \"other\"/' {FILE}")
     status, said = alpha.execute("hotspare push 2>&1", timeout=120)
-    assert status == 1 and "no changes were made" in said and "cluster name" in said, said
+    assert status == 1 and "no changes were made" in said and "cannot rename the cluster" in said, said
     beta.succeed(f"grep nginx {FILE}")
     alpha.succeed(f"sed -i 's/^cluster .*/cluster \"nginx\"/' {FILE}; hotspare push", timeout=120)
 
