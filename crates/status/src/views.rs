@@ -61,7 +61,12 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit> {
             &snapshot.details.pending,
             &snapshot.blocked_writes(),
         ),
-        Err(_) if as_text => print(witness::render(clusters, terminal)),
+        Err(_) if as_text => {
+            print(witness::render(clusters, terminal));
+            for line in &snapshot.details.pending {
+                say!("pending: {line}");
+            }
+        }
         Err(_) => {
             let document = |status: &ClusterStatus| match status.cluster == snapshot.config.cluster
             {

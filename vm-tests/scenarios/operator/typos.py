@@ -79,6 +79,11 @@ with subtest("a reload or a restart loads no edit"):
     t.assertEqual(alpha.execute("hotspare status --wait 3s")[0], 75)
     assert_unharmed()
 
+with subtest("a witness names its pending edit"):
+    witness.succeed("cp /etc/hotspare/cluster.kdl /root; sed -i '/^ *candidates /a moves-per-hour 21' /etc/hotspare/cluster.kdl")
+    t.assertIn("pending: /etc/hotspare/cluster.kdl has changed", witness.execute("hotspare status -v")[1])
+    witness.succeed("cp /root/cluster.kdl /etc/hotspare")
+
 with subtest("push undoes a change that breaks the group"):
     for old, new, reason in (
         ('unit "wiki.service"', 'unit "broken.service"', "broken.service has failed"),
