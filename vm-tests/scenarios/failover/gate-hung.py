@@ -31,5 +31,5 @@ with subtest("the node becomes a ready standby"):
     alpha.succeed(f"rm {GENERATOR}; echo > /run/go; systemctl kill -s CONT hotspare-leased")
     alpha.wait_until_succeeds("journalctl -o cat -u hotspare-backstop MESSAGE_ID=888e259efb18a580161484c113c60d5a | grep .")
     alpha.wait_until_succeeds("hotspare status", 60)
-    alpha.require_unit_state("hotspare-backstop.service", "inactive")
+    alpha.wait_until_succeeds("systemctl show -P ActiveState hotspare-backstop.service | grep -x inactive", 30)
     alpha.fail("journalctl -o json UNIT=hotspare-backstop.service | grep UNIT_RESULT")
