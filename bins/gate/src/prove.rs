@@ -110,13 +110,14 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
 }
 
 /// Requests a daemon-reload (through hotspare-refresh.path) if a new configuration was applied while the group was primary
-/// here. The lease client takes no role until the reload is done.
+/// here, or if the next term must start without what is on trial. The lease client takes no role until the reload is done.
 fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let was = hotspare_config::read(&held).ok();
+    let has_trial = Deployed::saved(&args.group).is_some_and(|it| !it.on_trial.is_empty());
     let _ = fs::remove_file(held);
     let _ = fs::remove_file(file(&args.group, "parts"));
-    if was.is_some_and(|was| active_text().is_ok_and(|active| active != was))
+    if was.is_some_and(|was| has_trial || active_text().is_ok_and(|active| active != was))
         && let Err(error) = fs::create_dir_all(STALE)
             .and_then(|()| fs::write(Path::new(STALE).join(&args.group), ""))
     {

@@ -3,8 +3,8 @@
 use crate::Assignment;
 use hotspare_config::parts::Parts;
 use hotspare_config::{Config, Group};
-use hotspare_ipc::deployment::{Deployed, established};
-use hotspare_os::{files, prelude::*, unit_block};
+use hotspare_ipc::deployment::{Deployed, established, untried};
+use hotspare_os::{files, paths, prelude::*, unit_block};
 use hotspare_units::membership::{self, Members};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{Files, held_back};
@@ -20,6 +20,7 @@ pub fn hold_back(
 ) -> Files {
     let groups = Vec::from_iter(held.iter().chain(&*others).map(|it| it.group.clone()));
     let members = LazyCell::new(|| membership::gated(&Vec::from_iter(&groups)));
+    let previous = hotspare_config::load(paths::PREVIOUS.as_ref()).ok();
     let mut files = Files::new();
 
     let held = held.iter_mut().map(|it| (&mut it.group, true));
@@ -35,11 +36,11 @@ pub fn hold_back(
             continue;
         };
         if saved.is_none() {
-            *group = group.without(&held_back::at_start(
-                group,
-                &members[&name],
-                &established(&name),
-            ));
+            let mut waiting = held_back::at_start(group, &members[&name], &established(&name));
+            if let Some(previous) = previous.as_ref().filter(|_| !is_held) {
+                waiting.extend(untried(group, previous));
+            }
+            *group = group.without(&waiting);
         }
         if is_held {
             let known = has_run(&name, saved);

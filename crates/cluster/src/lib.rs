@@ -11,7 +11,7 @@ pub mod machine;
 pub mod migration;
 pub mod network;
 pub mod observation;
-mod outcome;
+pub mod outcome;
 pub mod procedure;
 pub mod quorum_disk;
 pub mod readmission;

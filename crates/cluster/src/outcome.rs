@@ -12,7 +12,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Returns whether the nodes, each with this progress, will come no further by themselves.
-fn is_final(all: &[Progress], has_all_nodes: bool) -> bool {
+#[must_use]
+pub fn is_final(all: &[Progress], has_all_nodes: bool) -> bool {
     match all.iter().max() {
         Some(Progress::Undone(_)) => all.iter().all(|it| matches!(it, Progress::Undone(_))),
         Some(Progress::Applying) => false,

@@ -1,8 +1,9 @@
 //! The active configuration, and whether the node could still return to the previous one.
 
+use hotspare_config::parts::Parts;
 use hotspare_config::{Config, Group, PATH, decode, derived_lines};
 use hotspare_daemon::{active_config, renumbering};
-use hotspare_ipc::deployment::Deployed;
+use hotspare_ipc::deployment::{self, Deployed};
 use hotspare_ipc::gate_files::open_file;
 use hotspare_node::generations::{Generation, last_activation};
 use std::collections::BTreeSet;
@@ -41,6 +42,12 @@ impl Active {
         let previous = self.previous.as_ref();
         previous.is_some_and(|it| it.config.group(group).is_none())
             && self.config.group(group).is_some_and(|it| !it.is_lock())
+    }
+
+    /// Returns what the last change has added to `group`, and no primary is known to have proven.
+    pub fn untried(&self, group: &Group) -> Parts {
+        let previous = self.previous.as_ref();
+        previous.map_or_else(Parts::new, |it| deployment::untried(group, &it.config))
     }
 
     /// Returns whether the lease client still uses links of the previous configuration.

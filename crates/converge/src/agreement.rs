@@ -4,7 +4,7 @@
 //! therefore follow it back, and they follow it forward again once it has accepted the change after all.
 
 use crate::decision::Rule;
-use hotspare_ipc::activation::Rejection;
+use hotspare_ipc::activation::{Progress, Rejection};
 use serde::{Deserialize, Serialize};
 
 /// The longest reason that fits into a report, in bytes.
@@ -29,6 +29,8 @@ pub struct View {
     pub is_settled: bool,
     /// The configuration that the active one has replaced, until the change is committed.
     pub previous: Option<u64>,
+    /// That change has added units or probes that no primary is known to have proven.
+    pub has_untried: bool,
     /// Returning to that would move no data.
     pub is_reversible: bool,
     /// How the active configuration has broken a group here.
@@ -74,7 +76,26 @@ impl View {
         }
     }
 
-    pub fn decide(&self) -> Option<Action> {
+    /// Follows the progress of the node's `groups`. Returns what to publish, and what to do unless it has been `tried`.
+    pub fn advance(
+        &mut self,
+        groups: Progress,
+        tried: Option<&Action>,
+    ) -> (Progress, Option<Action>) {
+        let progress = if self.is_settled {
+            Progress::InEffect
+        } else {
+            groups
+        };
+        let awaits_proof = self.has_untried && Rule::SettlesAfterProof.applies();
+        self.is_settled = progress == Progress::InEffect && !awaits_proof;
+        match self.decide().filter(|it| tried != Some(it)) {
+            undo @ Some(Action::Undo(_)) => (Progress::Applying, undo),
+            action => (progress, action),
+        }
+    }
+
+    fn decide(&self) -> Option<Action> {
         if let Some(rejection) = self.rejection()
             && self.previous.is_some()
             && (self.is_reversible || !Rule::KeepsMovedData.applies())

@@ -1,7 +1,8 @@
 //! Decides when the additions to a group take effect, and whose data they get. It does no I/O.
 
-use crate::report::{Progress, Report};
+use crate::report::{Progress, Report, mask};
 use hotspare_config::parts::Parts;
+use hotspare_ipc::activation;
 
 /// The rules that the simulator disables, one at a time, to show that each is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +18,9 @@ pub enum Rule {
     FollowsAcceptance,
     CommitsTogether,
     KeepsMovedData,
+    StandbyAwaitsProof,
+    CommandAwaitsProof,
+    SettlesAfterProof,
 }
 
 #[cfg(test)]
@@ -57,6 +61,8 @@ pub struct Situation {
     pub existing: Parts,
     /// The directories that a running member of the group uses here.
     pub in_use: Parts,
+    /// The units and probes that must pass their trial on a primary before a lease term may start with them.
+    pub untried: Parts,
 }
 
 #[derive(Debug, PartialEq)]
@@ -177,22 +183,59 @@ impl Situation {
 
     /// Returns whether the primary runs the additions of this standby, or is about to.
     pub fn is_primary_ahead(&self) -> bool {
-        !self.additions.is_empty() && self.primary().is_source
+        !self.additions.is_empty() && self.primary().is_some_and(|it| it.is_source)
     }
 
-    fn primary(&self) -> Progress {
+    fn primary(&self) -> Option<Progress> {
         let mut reports = self.peers.iter().filter_map(|peer| self.report_of(peer));
-        reports.find_map(|it| it.primary).unwrap_or_default()
+        reports.find_map(|it| it.primary)
+    }
+
+    /// Returns what this node reports as the primary that has made `decision`.
+    pub fn progress(&self, decision: &Result<Parts, Wait>) -> Progress {
+        Progress {
+            has_volumes: self.volumes.is_empty(),
+            has_directories: self.directories.is_empty(),
+            is_source: matches!(decision, Ok(_) | Err(Wait::Standbys(_))),
+            untried: mask(&self.untried),
+            is_waiting: false,
+        }
+    }
+
+    /// Returns how far the change has come for a standby with untried additions, which may have to try them itself.
+    pub fn await_proof(&self, expects_primary: bool) -> activation::Progress {
+        use activation::Progress::{Applying, AwaitsNode, Deferred, InEffect};
+        let is_primary = |it: &&Peer| it.report.as_ref().is_some_and(|it| it.primary.is_some());
+        match (self.primary(), self.peers.iter().find(is_primary)) {
+            _ if !Rule::CommandAwaitsProof.applies() => InEffect,
+            // The primary says what it waits for.
+            (Some(primary), _) if primary.is_waiting => InEffect,
+            (None, Some(peer)) => AwaitsNode(Wait::Switch(vec![peer.name.clone()]).describe("")),
+            (None, None) if !expects_primary => {
+                Deferred("the additions start once the group has a primary".into())
+            }
+            _ => Applying,
+        }
     }
 
     pub fn on_standby(&self) -> StandbyAction {
-        let primary = self.primary();
-        let follows = Rule::StandbyFollowsPrimary.applies();
+        let primary = self.primary().unwrap_or_default();
+        let needs_storage = !self.volumes.is_empty() || !self.directories.is_empty();
+        let has_storage = primary.has_volumes && primary.has_directories;
+        let untried = self.primary().map_or(u64::MAX, |it| it.untried);
+        let mut proven = self.additions.clone();
+        if Rule::StandbyAwaitsProof.applies() {
+            proven.retain(|it| !self.untried.contains(it) || mask([it]) & untried == 0);
+        }
 
         if self.additions.is_empty() {
             StandbyAction::None
-        } else if primary.has_volumes && primary.has_directories || !follows {
-            StandbyAction::Admit(self.additions.clone())
+        } else if !needs_storage || has_storage || !Rule::StandbyFollowsPrimary.applies() {
+            match (proven.is_empty(), self.own.is_ready) {
+                (false, _) => StandbyAction::Admit(proven),
+                (true, false) => StandbyAction::Prepare,
+                (true, true) => StandbyAction::None,
+            }
         } else if !self.volumes.is_empty() && primary.has_volumes {
             StandbyAction::Admit(self.volumes.clone())
         } else if primary.is_source && !self.own.is_ready {

@@ -69,6 +69,8 @@ enum Outcome {
     AwaitsNode(String),
     /// Nothing happens here until the group's primary, or an administrator, goes ahead.
     Deferred(Option<String>),
+    /// This standby holds additions back until they have passed their trial.
+    Untried(Progress),
     /// A step has interrupted the services in vain.
     Broken(String),
     /// Additions do not run, and another deployment alone would not change that.
@@ -97,6 +99,8 @@ pub struct Monitor {
     trial: Trial,
     /// When a new group first had a primary.
     held_since: Option<Instant>,
+    /// Since when the group has had no primary.
+    vacant_since: Option<Instant>,
     /// No round is due before this time, unless the inputs change.
     rest: Option<(Inputs, Instant)>,
     /// What the lease client treats as held back.
@@ -118,6 +122,9 @@ impl Monitor {
                 *heard = Instant::now();
             }
         }
+
+        let since = self.vacant_since.unwrap_or_else(Instant::now);
+        self.vacant_since = status.holder.is_none().then_some(since);
 
         let spec = Spec::installed(&status.name);
         self.is_holder = matches!(status.role, Role::Primary | Role::Starting)
@@ -200,7 +207,7 @@ impl Monitor {
                 )
             }
             Ok(Outcome::Pending(text)) => {
-                let failed = self.trial.describe().filter(|_| self.step.is_none());
+                let failed = self.trial.fault.clone().filter(|_| self.step.is_none());
                 (
                     notice(&text),
                     failed.map_or(Progress::Applying, Progress::Failed),
@@ -209,6 +216,7 @@ impl Monitor {
             Ok(Outcome::AwaitsNode(text)) => {
                 (notice(&Some(text.clone())), Progress::AwaitsNode(text))
             }
+            Ok(Outcome::Untried(progress)) => (None, progress),
             Ok(Outcome::Blocked(text)) => (fault(&text), Progress::Failed(text)),
             Ok(Outcome::Broken(cause)) => {
                 let text =
@@ -354,6 +362,7 @@ impl Monitor {
             me: me.clone(),
             peers: self.peers(me, round.status),
             import_from: group.import_from.clone(),
+            untried: active.untried(group),
             ..Situation::default()
         };
         self.report.config = config_digest(&active.config, group);
@@ -441,6 +450,7 @@ impl Monitor {
         let name = &status.name;
         let mut report = self.report.clone();
         report.stance.clone_from(&self.stance);
+        report.primary = report.primary.map(|it| it.with_state(&self.progress));
         let mut behind = None;
         // Nothing on the volume records packages, so they are reported before they can migrate the data.
         let uses_data = match spec {
@@ -465,7 +475,8 @@ impl Monitor {
         let behind = behind.map(|text| Reason::new(Cause::OlderService, text));
         let fault = self
             .trial
-            .describe()
+            .fault
+            .as_ref()
             .map(|text| Reason::new(Cause::ServiceFault, text));
         let request = ControlRequest::Deployment {
             group: name.clone(),

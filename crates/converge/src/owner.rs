@@ -164,24 +164,17 @@ impl Owner {
         {
             progress = progress.max(Progress::Deferred(why));
         }
-        if self.state.is_settled {
-            progress = Progress::InEffect;
-        } else if !has_run {
+        if !has_run {
             progress = Progress::Applying;
         }
-        self.state.is_settled = progress == Progress::InEffect;
 
-        let view = self.view(active, status);
+        let mut view = self.view(active, status);
+        let (progress, action) = view.advance(progress, self.state.tried.as_ref());
+        self.state.is_settled = view.is_settled;
         let stance = view.stance();
         self.monitors
             .values_mut()
             .for_each(|it| it.stance = Some(stance.clone()));
-        let action = view
-            .decide()
-            .filter(|it| self.state.tried.as_ref() != Some(it));
-        if matches!(action, Some(Action::Undo(_))) {
-            progress = Progress::Applying;
-        }
 
         let busy = view
             .peers
@@ -209,11 +202,13 @@ impl Owner {
         }
 
         let broken = self.monitors.values().find_map(|it| it.breakage.clone());
+        let mut groups = active.config.groups_of(&active.me);
         View {
             me: active.me.clone(),
             active: active.config.settings,
             is_settled: self.state.is_settled,
             previous: active.previous.as_ref().map(|it| it.config.settings),
+            has_untried: groups.any(|it| !active.untried(it).is_empty()),
             is_reversible: active.can_undo(),
             breakage: self
                 .state

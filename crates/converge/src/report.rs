@@ -2,6 +2,7 @@
 
 use crate::agreement::Stance;
 use hotspare_config::{Config, Group, digest};
+use hotspare_ipc::activation::Progress as State;
 use hotspare_state::Manifest;
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
@@ -27,7 +28,7 @@ pub struct Report {
     pub stance: Option<Stance>,
 }
 
-/// How much of the configured storage the primary uses.
+/// How much of the configuration the primary uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
@@ -35,6 +36,25 @@ pub struct Progress {
     pub has_directories: bool,
     /// It is the source of the rest, and waits until the standbys are ready.
     pub is_source: bool,
+    /// The [`mask`] of the additions that have not passed their trial.
+    pub untried: u64,
+    /// It comes no further by itself.
+    pub is_waiting: bool,
+}
+
+impl Progress {
+    pub fn with_state(self, state: &State) -> Progress {
+        Progress {
+            is_waiting: matches!(state, State::Deferred(_) | State::AwaitsNode(_)),
+            ..self
+        }
+    }
+}
+
+/// Returns one bit for each of `parts`. Any number of them fits in a report, and a collision only prolongs a wait.
+pub fn mask<'a>(parts: impl IntoIterator<Item = &'a String>) -> u64 {
+    let bits = parts.into_iter().map(|it| 1 << (hash(it) % u64::BITS));
+    bits.fold(0, |all, bit| all | bit)
 }
 
 pub fn hash(part: &str) -> u32 {

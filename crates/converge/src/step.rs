@@ -37,6 +37,9 @@ pub(crate) struct Plan {
     /// The configuration, and the parts of its group that must still wait.
     pub text: String,
     pub held_back: Parts,
+    /// The additions with which no lease term may start yet.
+    #[serde(default)]
+    pub untried: Parts,
     /// The change can be undone, so the services that it restarts cause no failover until they have worked again.
     pub is_reversible: bool,
 }
@@ -295,7 +298,7 @@ impl Step {
         leaving.extend(units_of(&(&had_members - &deployed.in_effect)));
         self.stop(&leaving)?;
         self.start_storage()?;
-        establish(name, &deployed.in_effect)?;
+        establish(name, &(&deployed.in_effect - &self.plan.untried))?;
         self.save_parts(deployed.in_effect.clone(), deployed.held_back.clone())?;
         self.start(&deployed, &had_wants, &related("Wants")?)?;
 

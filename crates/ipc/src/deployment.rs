@@ -1,8 +1,9 @@
 //! The files that say which parts of a group are in effect on this node.
 
+use crate::activation::Rejection;
 use crate::gate_files::{GENERATED, file};
-use hotspare_config::Group;
 use hotspare_config::parts::{PartKind, Parts};
+use hotspare_config::{Config, Group};
 use hotspare_os::{files, paths, prelude::*};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -93,11 +94,34 @@ pub fn in_effect(group: &Group) -> Group {
     group
 }
 
+/// Returns the units and probes that the uncommitted change from `previous` adds, and that no primary is known to have
+/// proven. A lease term starts without them, so their trial goes on wherever the group runs next.
+#[must_use]
+pub fn untried(group: &Group, previous: &Config) -> Parts {
+    // An undo only brings back what has worked.
+    if Rejection::stored().is_some_and(|it| it.settings == previous.settings) {
+        return Parts::new();
+    }
+    &needs_trial(group, previous) - &established(&group.name)
+}
+
+/// New storage has its own rules. A unit that comes from another group has worked there.
+fn needs_trial(group: &Group, previous: &Config) -> Parts {
+    let has_storage = |old: &&Group| group.storage_parts().is_subset(&old.storage_parts());
+    let old = previous.group(&group.name).filter(has_storage);
+    let mut added = old
+        .filter(|it| !it.is_lock())
+        .map_or_else(Parts::new, |old| &group.parts() - &old.parts());
+    let has_moved = |part: &String| previous.groups.iter().any(|it| it.units.contains(part));
+    added.retain(|part| PartKind::of(part) != PartKind::Resource && !has_moved(part));
+    added
+}
+
 fn established_path(group: &str) -> PathBuf {
     Path::new(paths::GATE_STATE).join(format!("{group}.established"))
 }
 
-/// Returns the parts that this node may start even while the group's new storage is not ready.
+/// Returns the parts with which this node may start the group while a change is under way.
 #[must_use]
 pub fn established(group: &str) -> Parts {
     files::read_json(established_path(group)).unwrap_or_default()
@@ -108,4 +132,34 @@ pub fn establish(group: &str, parts: &Parts) -> Result {
     let path = established_path(group);
     let text = serde_json::json!(parts).to_string();
     hotspare_os::atomic_file::store(&path, Some(&text), 0o644).writing(&path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_units_and_probes_of_a_running_group_need_a_trial() {
+        let config = |groups: [&str; 2]| {
+            let head = include_str!("../../../kdl-examples/three-node.kdl");
+            let group =
+                |(name, lines)| format!("group {name} {{ candidates alpha beta; {lines} }}\n");
+            let groups = ["g", "h"].into_iter().zip(groups);
+            let groups = String::from_iter(groups.filter(|(_, it)| !it.is_empty()).map(group));
+            Config::parse("", &format!("{head}\n{groups}")).unwrap()
+        };
+        let count = |before, lines: &str| {
+            let after = config([&format!("unit a.service; {lines}"), "unit c.service"]);
+            needs_trial(after.group("g").unwrap(), &config(before)).len()
+        };
+        let plain = ["unit a.service", "unit c.service"];
+        let volume = r#"unit b.service; volume v { backing "/dev/v"; }"#;
+
+        assert_eq!(count(plain, r#"unit b.service; probe tcp "[::1]:1""#), 2);
+        assert_eq!(count(plain, r#"address "192.0.2.9/24" interface=e"#), 0);
+        assert_eq!(count(plain, volume), 0);
+        assert_eq!(count(["", "unit c.service"], ""), 0);
+        let moved = ["unit a.service", "unit b.service"];
+        assert_eq!(count(moved, "unit b.service"), 0);
+    }
 }

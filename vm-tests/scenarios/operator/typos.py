@@ -87,7 +87,7 @@ with subtest("a witness names its pending edit"):
 with subtest("push undoes a change that breaks the group"):
     for old, new, reason in (
         ('unit "wiki.service"', 'unit "broken.service"', "broken.service has failed"),
-        ('unit "wiki.service"', 'unit "wiki.service"; probe "tcp" "127.0.0.1:81"', "cluster-probe-1.service has failed"),
+        ('unit "wiki.service"', 'unit "wiki.service"; probe "tcp" "127.0.0.1:81"', "probe tcp 127.0.0.1:81 has failed"),
         ('unit "wiki.service"', 'unit "wiki.service"; hostname "typo"', "wiki.service has failed"),
     ):
         edit(old, new, beta)

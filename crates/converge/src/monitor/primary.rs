@@ -2,12 +2,11 @@
 
 use super::{Monitor, Outcome, Round};
 use crate::decision::{Situation, Wait};
-use crate::report::Progress;
 use crate::step::Plan;
 use crate::trial::Trial;
 use crate::{Active, directories, gate, volumes};
 use hotspare_bus::jobs::Job;
-use hotspare_config::parts::{Parts, can_wait};
+use hotspare_config::parts::{PartKind, Parts, can_wait};
 use hotspare_config::{Address, BindMount, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
@@ -48,7 +47,7 @@ impl Monitor {
         };
 
         let saved = Deployed::saved(name).unwrap_or_default();
-        let situation = self.observe(round, &(&established(name) | &saved.in_effect));
+        let mut situation = self.observe(round, &(&established(name) | &saved.in_effect));
         // A volume that gains its mount shows only afterwards which directories it has.
         let is_unmounted = |bind: &BindMount| running.mounts().all(|it| *it != bind.parent);
         let mut old_volumes = group
@@ -61,11 +60,7 @@ impl Monitor {
         }
         let decision = situation.on_primary();
         self.report.is_ready = true;
-        self.report.primary = Some(Progress {
-            has_volumes: situation.volumes.is_empty(),
-            has_directories: situation.directories.is_empty(),
-            is_source: matches!(decision, Ok(_) | Err(Wait::Standbys(_))),
-        });
+        self.report.primary = Some(situation.progress(&decision));
 
         let obstacle = check_volumes(round, &situation).err();
         let admitted = match &decision {
@@ -82,6 +77,15 @@ impl Monitor {
         {
             held_back = &held_back - &addresses;
         }
+        // A probe cannot be judged before the services are up.
+        if status.role != Role::Primary {
+            let untried = situation.untried.intersection(&situation.additions);
+            held_back.extend(
+                untried
+                    .filter(|it| PartKind::of(it) == PartKind::Probe)
+                    .cloned(),
+            );
+        }
         let after = group.without(&held_back);
         let is_due = active::needs_restart(&running, &after) || generated.held_back != held_back;
         if status.paused && (is_due || decision.is_err()) {
@@ -93,10 +97,16 @@ impl Monitor {
             return self.begin_step(round, &running, &after);
         }
 
-        if established(name) != generated.in_effect {
-            establish(name, &generated.in_effect)?;
+        let is_on_trial = self
+            .trial
+            .advance(&running, generated, status.role == Role::Primary)?;
+        situation.untried =
+            &situation.untried - &(&generated.in_effect - &deployment::on_trial(name));
+        let proven = &generated.in_effect - &situation.untried;
+        if established(name) != proven {
+            establish(name, &proven)?;
         }
-        let is_on_trial = self.trial.advance(&running, generated)?;
+        self.report.primary = Some(situation.progress(&decision));
         self.breakage = find_breakage(round, &saved, &self.trial);
         obstacle.map_or(Ok(()), Err)?;
         match decision {
@@ -120,6 +130,7 @@ impl Monitor {
             epoch: round.status.epoch,
             text: round.active.text.clone(),
             held_back: after.held_back.clone(),
+            untried: round.active.untried(round.group),
             is_reversible: round.active.can_undo_alone(),
         };
         self.step = Some((plan.start(after)?, round.active.config.digest));
@@ -190,6 +201,7 @@ impl Monitor {
                     &std::fs::read(file(name, "kdl")).reading(file(name, "kdl"))?,
                 ),
                 held_back: &parts | &generated.held_back,
+                untried: Parts::new(),
                 is_reversible: false,
             };
             self.step = Some((plan.start(&running)?, active.config.digest));
@@ -216,9 +228,12 @@ fn find_breakage(round: &Round, saved: &Deployed, trial: &Trial) -> Option<Strin
         .hopeless
         .iter()
         .filter(|(part, _)| !known.contains(*part));
-    let restarted = trial.failed.intersection(&saved.restarted);
-    let unit = restarted.chain(added.map(|(_, unit)| unit)).next()?;
-    Some(format!("{unit} has failed (journalctl -u {unit})"))
+    let restarted = trial
+        .failed
+        .iter()
+        .filter(|(part, _)| saved.restarted.contains(*part));
+    let (_, fault) = restarted.chain(added).next()?;
+    Some(fault.clone())
 }
 
 /// Fails if a new volume cannot be created here, or would hide data that no import covers.

@@ -1,11 +1,12 @@
 //! The round of a standby: it prepares for an import, and then follows the primary.
 
-use super::{Monitor, Outcome, Round};
+use super::{GONE_AFTER, Monitor, Outcome, Round};
 use crate::decision::{Situation, StandbyAction};
 use crate::{directories, volumes};
 use hotspare_bus::jobs::{self, Job};
 use hotspare_cluster::retire;
 use hotspare_config::parts::Parts;
+use hotspare_core::eligibility::Cause;
 use hotspare_ipc::Role;
 use hotspare_ipc::deployment::{establish, established};
 use hotspare_node::units::{is_running, running_with_dependents};
@@ -19,6 +20,25 @@ impl Monitor {
         let name = &group.name;
         self.report.primary = None;
         let mut situation = self.observe(round, &Parts::new());
+        // The generator cannot tell what is untried while /var is not mounted.
+        if !situation.untried.is_disjoint(&generated.in_effect) {
+            jobs::daemon_reload()?;
+            return Ok(Outcome::Pending(None));
+        }
+        // The additions may be what repairs a group that has failed here and runs nowhere.
+        let own = round
+            .status
+            .candidates
+            .iter()
+            .filter(|it| it.name == situation.me);
+        let mut reasons = own.flat_map(|it| it.reasons.iter().flatten());
+        let is_vacant = self
+            .vacant_since
+            .is_some_and(|it| it.elapsed() >= GONE_AFTER);
+        if is_vacant && reasons.any(|it| it.cause == Cause::Backoff) {
+            situation.untried.clear();
+        }
+
         let new_volumes = Vec::from_iter(
             group
                 .volumes
@@ -66,6 +86,10 @@ impl Monitor {
                 establish(name, &parts)?;
                 jobs::daemon_reload()?;
                 Job::Stop.run(&running_with_dependents(&running))?;
+            }
+            StandbyAction::None if !situation.untried.is_empty() => {
+                self.rest_on_standby(round, &situation)?;
+                return Ok(Outcome::Untried(situation.await_proof(!is_vacant)));
             }
             StandbyAction::None if is_following => drop(self.rest_on_standby(round, &situation)?),
             StandbyAction::None => return self.rest_on_standby(round, &situation),

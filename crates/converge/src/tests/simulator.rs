@@ -4,7 +4,7 @@
 //! replicas are in sync once they exist. `SEEDS` sets the number of runs.
 
 use crate::decision::{DISABLED, Peer, Rule, Situation, StandbyAction, Wait};
-use crate::report::{Progress, Report, hash};
+use crate::report::{Report, hash};
 use hotspare_config::parts::Parts;
 use hotspare_core::rng::Rng;
 use std::collections::BTreeSet;
@@ -147,6 +147,7 @@ impl Cluster {
             existing: &pending(VOLUME, node.has_replica)
                 | &pending(DIRECTORY, is_mounted && self.shared.is_some()),
             in_use: pending(DIRECTORY, runs_service),
+            untried: Parts::new(),
             additions,
         }
     }
@@ -160,11 +161,7 @@ impl Cluster {
         let mut report = situation.own.clone();
         if self.primary == Some(me) {
             let decision = situation.on_primary();
-            report.primary = Some(Progress {
-                has_volumes: situation.volumes.is_empty(),
-                has_directories: situation.directories.is_empty(),
-                is_source: matches!(decision, Ok(_) | Err(Wait::Standbys(_))),
-            });
+            report.primary = Some(situation.progress(&decision));
             self.nodes[me].report = Some(report);
             match decision {
                 Ok(admitted) => self.step(me, &admitted, has_faults),
