@@ -30,6 +30,18 @@ with subtest("a rollback is free while the first volume waits for the standby"):
     site.switch(plain, alpha, witness)
     site.wait_until_in_effect(30)
 
+with subtest("a switch that the primary cannot run is undone on both candidates"):
+    before = invocations(alpha, "cluster-lease.service", "nginx.service", "cluster-address-1.service")
+    client.succeed("ip address add 192.0.2.101/24 dev eth1")
+    site.switch(frozenset({"address"}), beta, witness, alpha)
+    for node in (alpha, beta):
+        node.wait_until_succeeds("(hotspare status || true) | grep 'does not work on alpha: 192.0.2.101/24: another host'")
+        node.fail("grep 192.0.2.101 /run/hotspare-config/active")
+    client.succeed("ip address del 192.0.2.101/24 dev eth1")
+    site.switch(plain, alpha, beta, witness)
+    site.wait_until_in_effect(30)
+    t.assertEqual(invocations(alpha, "cluster-lease.service", "nginx.service", "cluster-address-1.service"), before)
+
 with subtest("a standby that has switched first takes over without the additions, and the cluster then converges"):
     site.switch(wiki, beta, witness)
     cut_power(alpha)
