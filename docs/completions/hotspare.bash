@@ -121,9 +121,6 @@ _hotspare() {
             hotspare,replace-node)
                 cmd="hotspare__subcmd__replace__subcmd__node"
                 ;;
-            hotspare,replace-peer)
-                cmd="hotspare__subcmd__replace__subcmd__peer"
-                ;;
             hotspare,resume)
                 cmd="hotspare__subcmd__resume"
                 ;;
@@ -301,9 +298,6 @@ _hotspare() {
             hotspare__subcmd__help,replace-node)
                 cmd="hotspare__subcmd__help__subcmd__replace__subcmd__node"
                 ;;
-            hotspare__subcmd__help,replace-peer)
-                cmd="hotspare__subcmd__help__subcmd__replace__subcmd__peer"
-                ;;
             hotspare__subcmd__help,resume)
                 cmd="hotspare__subcmd__help__subcmd__resume"
                 ;;
@@ -473,7 +467,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -985,7 +979,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1573,20 +1567,6 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__replace__subcmd__node)
-            opts=""
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
-        hotspare__subcmd__help__subcmd__replace__subcmd__peer)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2239,20 +2219,6 @@ _hotspare() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
-        hotspare__subcmd__replace__subcmd__peer)
-            opts="-h --yes --help $(hotspare names volumes 2>/dev/null)"
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
                 *)
                     COMPREPLY=()
                     ;;

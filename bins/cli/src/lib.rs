@@ -13,8 +13,8 @@ use hotspare_cluster::{impact, switchover};
 use hotspare_daemon::{print, run};
 use hotspare_node::node;
 use hotspare_operations::{
-    drift, force, maintenance, members, pause, rehearse, replace_peer, rotate_key, setup,
-    storage_maintenance, voters,
+    drift, force, maintenance, members, pause, rehearse, rotate_key, setup, storage_maintenance,
+    voters,
 };
 use hotspare_os::prelude::*;
 use hotspare_remote::Ssh;
@@ -135,12 +135,6 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         } => impact::predict(&file, hotspare_daemon::admission::Origin::Apply),
         Command::Apply { no_reload, .. } => hotspare_cluster::apply::check_and_apply(!no_reload),
         Command::Force(args) => force::run(&args),
-        Command::ReplacePeer {
-            volume,
-            old,
-            new,
-            yes,
-        } => replace_peer::replace(&volume, &old, &new, yes),
         Command::Doctor {
             config,
             json,

@@ -51,11 +51,7 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result {
     if let Some((config, me)) = node::config_and_name() {
         let groups: Vec<_> = config.groups_of(&me).collect();
         stop_daemons()?;
-        Job::Stop.run(&[
-            "hotspare-replicate@*.service",
-            "cluster-follow*.service",
-            "hotspare-tunnel@*",
-        ])?;
+        Job::Stop.run(&["cluster-follow*.service", "hotspare-tunnel@*"])?;
         for replica in groups.iter().flat_map(|group| &group.replica) {
             Job::Stop.run(&[&replica.unit])?;
         }
@@ -105,6 +101,7 @@ fn stop_daemons() -> Result {
         switch_off(unit)?;
     }
     Job::Stop.run(&[
+        "hotspare-replicate@*.service",
         "hotspare-quorum-disk@*.service",
         hotspare_footprint::UNIT,
         "hotspare-*.path",

@@ -312,6 +312,13 @@ impl Rollout {
     pub fn apply_reversibly(mut self, text: &str, options: RolloutOptions) -> Result<Exit> {
         self.distribute(text, options)?;
         if !options.dry_run {
+            // A new voter is started by the change of the voters.
+            let config = parse(text)?;
+            for (name, state) in &self.nodes {
+                if state.active.is_empty() && !config.runs_voter(name) {
+                    self.hosts.call(name, &NodeRequest::Start)?;
+                }
+            }
             self.release(); // No node undoes a change while it is locked.
             self.await_outcome(text)?;
         }

@@ -367,6 +367,7 @@ impl Monitor {
         };
         self.report.config = config_digest(&active.config, group);
         self.report.data.clear();
+        self.report.offers = None;
         for volume in &group.volumes {
             let part = volume.part();
             // A volume without `create` is in effect on a standby at once, even if its replica is still empty.
@@ -404,22 +405,51 @@ impl Monitor {
         situation
     }
 
-    /// Enlarges the backing files that are in effect, and replaces a replica that has been lost with its disk.
+    /// Enlarges the backing files that are in effect, and creates the replicas of a new candidate or of a lost disk.
     fn maintain_replicas(&mut self, round: &Round) -> Result {
-        let Active { text, me, .. } = round.active;
-        let volumes = round.group.volumes.iter();
-        let declared =
-            volumes.filter(|it| it.is_declared && round.generated.in_effect.contains(&it.part()));
+        let Active {
+            config, text, me, ..
+        } = round.active;
+        let is_served = round.status.holder.as_ref().is_some_and(|it| it != me);
+        let mut reports = self.reports.values();
+        let offers = reports.find_map(|it| {
+            let is_current = it.config == self.report.config;
+            it.offers.as_ref().filter(|_| is_current)
+        });
+
         self.report.has_grown = false;
         let mut has_grown = true;
-        for volume in declared {
-            let is_served = round.status.holder.as_ref().is_some_and(|it| it != me);
-            if is_served && volumes::replica(volume, me) == Replica::Missing {
-                volumes::create(volume, me, false)?;
-                Job::Restart.run(&[&volumes::engine(volume)])?;
+        let mut missing = Vec::new();
+        let volumes = round.group.volumes.iter();
+        for volume in volumes.filter(|it| round.generated.in_effect.contains(&it.part())) {
+            if volume.is_declared {
+                if is_served && volumes::replica(volume, me) == Replica::Missing {
+                    volumes::create(volume, me, false)?;
+                    Job::Restart.run(&[&volumes::engine(volume)])?;
+                }
+                volumes::extend(text, volume, me)?;
+                has_grown &= volumes::has_grown(volume);
+            } else if self.is_holder {
+                let lacks_data = |node: &&String| {
+                    let report = self.reports.get(*node);
+                    *node != me && report.is_none_or(|it| !it.has_data(&volume.part()))
+                };
+                let nodes = round.group.candidates.iter().filter(lacks_data);
+                missing.extend(nodes.map(|node| (volume, node)));
+            } else if is_served && volumes::awaits_creation(volume, me) {
+                match offers.map(|it| it.get(&volumes::offer_key(volume, me))) {
+                    Some(None) => {}
+                    // While the engine is stopped, a command may be at work on the disk.
+                    Some(Some(bytes)) if is_running(&volumes::engine(volume)) => {
+                        volumes::accept_offer(text, volume, me, *bytes)?
+                    }
+                    _ => has_grown = false,
+                }
             }
-            volumes::extend(text, volume, me)?;
-            has_grown &= volumes::has_grown(volume);
+        }
+        if self.is_holder {
+            self.report.offers = volumes::offers(config, &missing);
+            has_grown &= self.report.offers.is_some();
         }
         self.report.has_grown = has_grown;
         Ok(())

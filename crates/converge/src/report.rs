@@ -6,7 +6,7 @@ use hotspare_ipc::activation::Progress as State;
 use hotspare_state::Manifest;
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// It travels as JSON. Later releases may add fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct Report {
     pub is_ready: bool,
     /// Its backing files have their declared sizes.
     pub has_grown: bool,
+    /// The volume sizes for the replicas that new candidates should create, once the primary has settled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offers: Option<BTreeMap<u32, u64>>,
     /// The versions that have used the primary's data.
     pub manifest: Option<Manifest>,
     /// Its view of the whole configuration.

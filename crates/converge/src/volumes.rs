@@ -1,20 +1,25 @@
-//! Creates and enlarges this node's replicas of the volumes that have a `create` line.
+//! Creates and enlarges this node's replicas: those of a volume with a `create` line, and those of a new candidate.
 
-use hotspare_backing::offline;
-use hotspare_config::{Group, PATH, Volume};
+use crate::report::hash;
+use hotspare_backing::{length, offline};
+use hotspare_config::{Config, Group, PATH, Volume};
 use hotspare_daemon::{active_config, say};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
-use hotspare_node::control;
+use hotspare_node::revisions::RevisionStore;
+use hotspare_node::{control, edit};
 use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};
 use hotspare_protocol::volume::VolumeAction;
-use hotspare_volume_steps::{allocate, ensure_free_space, ensure_persistent};
+use hotspare_volume_steps::{allocate, allocated, ensure_free_space, ensure_persistent};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::time::Duration;
 
 /// How long the voters may take to record another in-sync set.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Further offers would not fit in a report, and follow when these have been taken.
+const OFFERS_MAX: usize = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Replica {
@@ -133,6 +138,84 @@ pub fn create(volume: &Volume, me: &str, is_first: bool) -> Result {
     reserve()
 }
 
+pub fn offer_key(volume: &Volume, node: &str) -> u32 {
+    hash(&format!("{} {node}", volume.name))
+}
+
+/// Returns whether the volume existed before the machine `node` became a candidate. The other replicas of a volume
+/// without `create` are made by a command or an administrator, with whom this service must not compete.
+fn is_newcomer(config: &Config, earlier: &[Config], volume: &Volume, node: &str) -> bool {
+    let key = |config: &Config| config.node(node).map(|it| it.key);
+    earlier.iter().any(|old| {
+        old.volume(&volume.name).is_some_and(|(group, _)| {
+            group.candidates.iter().all(|it| it != node) || key(old) != key(config)
+        })
+    })
+}
+
+/// Returns the volume's size for each of the `missing` replicas that a newcomer should create, unless an engine does
+/// not answer.
+pub fn offers(config: &Config, missing: &[(&Volume, &String)]) -> Option<BTreeMap<u32, u64>> {
+    if missing.is_empty() {
+        return Some(BTreeMap::new());
+    }
+    let texts = RevisionStore::system().texts();
+    let earlier = Vec::from_iter(texts.iter().filter_map(|it| edit::parse(it).ok()));
+    missing
+        .iter()
+        .filter(|(volume, node)| is_newcomer(config, &earlier, volume, node))
+        .take(OFFERS_MAX)
+        .map(|(volume, node)| {
+            let status = control::volume_status(&volume.name).ok()?;
+            Some((offer_key(volume, node), status.bytes))
+        })
+        .collect()
+}
+
+/// Returns whether this machine has never had a replica. A backing that has vanished may only be unmounted.
+pub fn awaits_creation(volume: &Volume, me: &str) -> bool {
+    length::recorded(&length::directory(), &volume.name).is_none()
+        && replica(volume, me) == Replica::Missing
+}
+
+/// Returns the smallest backing, in whole MiB, that holds `bytes` of data and the metadata.
+fn backing_size(bytes: u64) -> u64 {
+    let mut size = bytes.next_multiple_of(1 << 20);
+    while offline::data_bytes(size) < bytes {
+        size += 1 << 20;
+    }
+    size
+}
+
+/// Creates an empty replica for a volume of `bytes`, in a new file or on a blank disk. The engine then starts by itself.
+pub fn accept_offer(text: &str, volume: &Volume, me: &str, bytes: u64) -> Result {
+    let (name, path) = (&volume.name, backing(volume, me));
+    let size = match volume.backings[me].metadata {
+        Some(_) => bytes,
+        None => backing_size(bytes),
+    };
+    let check = VolumeAction::CheckDisk {
+        size,
+        overwrite: false,
+    };
+    let reply = hotspare_volume_steps::handle(text, name, check, None).help(format!(
+        "To choose or erase a disk, use: hotspare volume replace-disk {name} {me}"
+    ))?;
+
+    if std::fs::metadata(&path).ok().is_none_or(|it| it.is_file()) {
+        ensure_free_space(&path, size.saturating_sub(allocated(&path).unwrap_or(0)))?;
+        allocate(&path, size)?;
+    } else {
+        let capacity = reply.parse().unwrap_or(0);
+        ensure!(
+            capacity >= size || offline::data_bytes(capacity) >= bytes,
+            No,
+            "{path} is too small for volume {name}, which needs {size} bytes"
+        );
+    }
+    run_create(volume, &["--if-blank"])
+}
+
 fn run_create(volume: &Volume, flags: &[&str]) -> Result {
     let active = active_config::submitted(PATH.as_ref()).unwrap_or(PATH.as_ref());
     let output = cmd!(
@@ -224,4 +307,37 @@ pub fn must_resize(volume: &Volume) -> bool {
 
 pub fn resize(text: &str, volume: &Volume) -> Result {
     hotspare_volume_steps::handle(text, &volume.name, VolumeAction::Resize, None).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = include_str!("../../../kdl-examples/volume.kdl");
+
+    #[test]
+    fn only_a_machine_that_came_after_the_volume_is_a_newcomer() {
+        let now = edit::parse(TEXT).unwrap();
+        let volume = &now.groups[0].volumes[0];
+        let after = |change: fn(&mut Config)| {
+            let mut old = now.clone();
+            change(&mut old);
+            is_newcomer(&now, &[old, now.clone()], volume, "beta")
+        };
+        assert!(!after(|_| {}));
+        assert!(after(|old| old.groups[0].candidates.truncate(1)));
+        assert!(after(|old| old.nodes[1].key = old.nodes[0].key));
+        assert!(!after(|old| {
+            old.groups[0].candidates.truncate(1);
+            old.groups[0].volumes.clear();
+        }));
+    }
+
+    #[test]
+    fn a_new_backing_is_as_large_as_the_primarys() {
+        for mib in [32, 40, 1 << 10, 200 << 10, 16 << 20] {
+            assert_eq!(backing_size(offline::data_bytes(mib << 20)), mib << 20);
+        }
+        assert_eq!(backing_size(64 << 20), 65 << 20, "external metadata");
+    }
 }

@@ -10,7 +10,7 @@ mod model;
 
 use crate::setup::data::plan_migration;
 use crate::setup::rollout::Deployment;
-use crate::{replace_peer, volume};
+use crate::volume;
 use clap::Parser;
 use faults::{Fault, Simulation};
 use hotspare_cluster::procedure::Condition;
@@ -50,7 +50,7 @@ const ONLINE: Case = Case {
     restarts_service: false,
     ..CHANGE
 };
-const CASES: [Case; 11] = [
+const CASES: [Case; 10] = [
     Case {
         before: &[],
         command: SETUP,
@@ -103,12 +103,6 @@ const CASES: [Case; 11] = [
         command: "volume replace-disk data beta --overwrite",
         ..ONLINE
     },
-    Case {
-        node: "alpha",
-        command: "replace-peer data beta witness",
-        is_result: |group, _| group.candidates.len() == 3,
-        ..ONLINE
-    },
 ];
 
 fn parse_command(line: &str) -> Command {
@@ -123,9 +117,6 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
             command: Some(command),
             ..
         } => volume::plan(cluster, active, me, command)?,
-        Command::ReplacePeer {
-            volume, old, new, ..
-        } => replace_peer::plan(cluster, active, me, volume, old, new)?,
         Command::Setup(args) => {
             let hotspare_ui::args::Setup { data, database, .. } = &**args;
             let nodes = include_str!("../../../kdl-examples/volume.kdl")
@@ -199,10 +190,8 @@ impl Case {
                 "{name} was left stopped"
             );
         }
-        // `replace-peer` edits only the file of its own node, which need not serve after a reboot.
-        let is_local = self.command.starts_with("replace-peer");
         world
-            .group(if is_local { self.node } else { &server })
+            .group(&server)
             .is_some_and(|group| (self.is_result)(&group, &world.acknowledged))
     }
 
@@ -223,10 +212,7 @@ impl Case {
             .values()
             .map(|host| &host.config.active)
             .collect();
-        assert!(
-            texts.len() == 1 || self.command.starts_with("replace-peer"),
-            "the configurations differ"
-        );
+        assert!(texts.len() == 1, "the configurations differ");
     }
 }
 
@@ -282,8 +268,6 @@ fn interrupt_every_step(faults: &[Fault]) {
                     let expected = [
                         (Exit::No, "already have restored"),
                         (Exit::Usage, "there is no volume"),
-                        (Exit::TempFail, "is not in sync yet"),
-                        (Exit::No, "beta is the primary"), // The second stage of replace-peer, after a failover.
                     ];
                     assert!(
                         expected

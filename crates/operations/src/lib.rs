@@ -11,7 +11,6 @@ pub mod maintenance;
 pub mod members;
 pub mod pause;
 pub mod rehearse;
-pub mod replace_peer;
 pub mod rotate_key;
 pub mod setup;
 pub mod storage_maintenance;

@@ -10,7 +10,7 @@ use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::{Line, group_blocks, parse_document, parse_line, quoted_list};
 use hotspare_cluster::network::{find_links, ssh_address};
 use hotspare_cluster::{readmission, unfinished};
-use hotspare_config::{Config, Group, Link, PATH, quoted};
+use hotspare_config::{Config, Link, PATH, quoted};
 use hotspare_daemon::admission::local_data;
 use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
@@ -21,9 +21,9 @@ use hotspare_os::prelude::*;
 use hotspare_protocol::interface_for;
 use hotspare_protocol::recipient::wrong_machine;
 use hotspare_remote::{Facts, Hosts, NodeRequest, witness_facts};
-use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::{confirm, explain_undo};
 use kdl::{KdlDocument, KdlNode};
+use rebuild::Rebuild;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -127,16 +127,6 @@ pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Ex
             help = "To replace its machine, run: hotspare replace-node {name}"
         );
     }
-    if let Some((_, volume)) = config.volumes().next() {
-        fail!(
-            Usage,
-            "cannot add {name}: it needs a replica of volume {}",
-            volume.name,
-            help = "Follow \"Add a third replica\" or \"Move a replica to another node\" \
-                    in volumes.md."
-        );
-    }
-
     if let Some(problem) = config.groups.iter().find_map(local_data::refusal) {
         return Err(Failure::new(Exit::No, problem));
     }
@@ -188,8 +178,14 @@ pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Ex
 
 fn join(hosts: &'static dyn Hosts, name: &str, document: &KdlDocument, yes: bool) -> Result<Exit> {
     let way_back = format!("To undo this, run: hotspare remove-node {name}");
-    let rollout = distribute(hosts, name, document, &way_back, yes)?;
+    let text = &document.to_string();
+    let has_volumes = hotspare_node::edit::parse(text)?.volumes().next().is_some();
+    let rebuild = has_volumes
+        .then(|| Rebuild::prepare(text, name, None, yes))
+        .transpose()?;
+    let rollout = distribute(hosts, name, document, &way_back, yes || has_volumes)?;
     start_node(hosts, name)?;
+    rebuild.iter().try_for_each(|it| it.finish(text))?;
     rollout.set_unfinished(false);
     Ok(Exit::Done)
 }
@@ -235,16 +231,10 @@ fn insert_node(
         let line = parse_line(&format!("voters {}\n", quoted_list(&config.voters)));
         document.nodes_mut().insert(last + 1, line);
     }
-    for candidates in candidate_lists(document) {
+    let lines = group_blocks(document).flatten();
+    for candidates in lines.filter(|line| line.is("candidates")) {
         candidates.push(name);
     }
-}
-
-/// Returns the `candidates` line of every group.
-fn candidate_lists(document: &mut KdlDocument) -> impl Iterator<Item = &mut KdlNode> {
-    group_blocks(document)
-        .flatten()
-        .filter(|line| line.is("candidates"))
 }
 
 pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> {
@@ -266,11 +256,12 @@ pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> 
                     machine, run: hotspare replace-node {name}"
         );
     }
-    if let Some(reason) = config
-        .groups_of(name)
-        .find_map(|group| explain_dependence(group, name))
-    {
-        fail!(Usage, "cannot remove {name}: {reason}");
+    if let Some(group) = config.groups_of(name).find(|it| it.candidates.len() < 3) {
+        fail!(
+            Usage,
+            "cannot remove {name}: group {} would have too few candidates",
+            group.name
+        );
     }
 
     let mut document = load_document(hosts)?;
@@ -324,38 +315,33 @@ pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> 
         .inspect(|_| rollout.set_unfinished(false))
 }
 
-/// Explains why `group` cannot do without its candidate `node`, if that is so.
-fn explain_dependence(group: &Group, node: &str) -> Option<String> {
-    if group.candidates.len() < 3 {
-        return Some(format!(
-            "group {} would have too few candidates",
-            group.name
-        ));
-    }
-    let volume = &group.volumes.first()?.name;
-    let other = group.candidates.iter().find(|other| *other != node)?;
-    Some(format!(
-        "it has a replica of volume {volume}\nFirst follow \"Remove a third replica\" in volumes.md, which starts with: \
-         hotspare volume replace-peer {volume} {node} {other}"
-    ))
-}
-
 /// Removes a node and all settings that apply only to it.
 fn delete_node(document: &mut KdlDocument, name: &str) -> Result {
     let named = |node: &KdlNode| node.argument() == Some(name);
     document
         .nodes_mut()
         .retain(|node| !node.is("node") || !named(node));
-    for candidates in candidate_lists(document) {
-        candidates
-            .entries_mut()
-            .retain(|entry| entry.value().as_string() != Some(name));
+    group_blocks(document).try_for_each(|lines| delete_mentions(lines, name))
+}
+
+/// Removes a node from the lines of a group or a volume.
+fn delete_mentions(lines: &mut Vec<KdlNode>, name: &str) -> Result {
+    remove_node_lines(lines, |node| node == name)?;
+    for line in lines.iter_mut() {
+        if line.is("volume") {
+            delete_mentions(line.ensure_children().nodes_mut(), name)?;
+        } else if line.is("candidates") || line.is("asynchronous") {
+            line.entries_mut()
+                .retain(|it| it.name().is_some() || it.value().as_string() != Some(name));
+        }
     }
-    let mut groups = document
-        .nodes_mut()
-        .iter_mut()
-        .filter_map(|group| group.children_mut().as_mut());
-    groups.try_for_each(|group| remove_node_lines(group.nodes_mut(), |node| node == name))
+    lines.retain(|line| match line.name().value() {
+        "asynchronous" => line.argument().is_some(),
+        "import-from" => line.argument() != Some(name),
+        "abandon" => line.property("for") != Some(name),
+        _ => true,
+    });
+    Ok(())
 }
 
 /// Replaces a node with a new machine of the same name.
@@ -437,25 +423,9 @@ pub fn replace(
         "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.";
     let text = &document.to_string();
     let rebuild = copy_from
-        .map(|source| rebuild::Rebuild::plan(text, name, source))
+        .map(|source| Rebuild::prepare(text, name, Some(source), yes))
         .transpose()?;
-    if let Some(rebuild) = &rebuild {
-        Confirmation {
-            dry_run: false,
-            yes,
-        }
-        .approve(&rebuild.summary)?;
-        rebuild.prepare()?;
-    }
     let rollout = distribute(hosts, name, &document, way_back, yes || rebuild.is_some())?;
-    for line in config
-        .groups
-        .iter()
-        .filter(|_| rebuild.is_none())
-        .flat_map(|group| explain_rebuild(group, name))
-    {
-        say!("{line}");
-    }
 
     if !facts.runs {
         checks::wait_for_leases(hosts, &config, name)?;
@@ -469,65 +439,39 @@ pub fn replace(
     Ok(Exit::Done)
 }
 
-/// Explains how the new machine `node` gets its replicas. `replace-disk` starts all engines of the group and waits for
-/// the node to be in sync, so it cannot rebuild the first of several missing replicas.
-fn explain_rebuild(group: &Group, node: &str) -> Vec<String> {
-    // A lost node is no longer a candidate, but it still has its backings.
-    let lines = group.volumes.iter().filter(|volume| volume.backings.contains_key(node)).map(|volume| {
-        let name = &volume.name;
-        if group.volumes.len() == 1 {
-            format!("To create the replica once {node} has joined, run: hotspare volume \
-                     replace-disk {name} {node}")
-        } else {
-            format!(
-                "To create the replica of {name}, give {node} a disk or file at its `backing` path, as large as the \
-                 others, and run there: hotspare volume create {name} && systemctl start hotspare-replicate@{name}"
-            )
-        }
-    });
-    lines.collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn first_group(text: &str) -> Group {
-        Config::parse("cluster.kdl", text).unwrap().groups[0].clone()
-    }
-
     #[test]
-    fn a_new_machine_gets_a_backing_for_each_replica() {
-        let mut group = first_group(include_str!("../../../kdl-examples/volume.kdl"));
-        group.candidates.retain(|name| name != "beta"); // as if it had been declared lost
-        assert!(explain_rebuild(&group, "witness").is_empty());
-        assert!(
-            explain_rebuild(&group, "beta")[0].ends_with("hotspare volume replace-disk data beta")
+    fn a_node_is_removed_with_the_lines_that_name_it() {
+        let text = include_str!("../../../kdl-examples/volume.kdl");
+        let key = "3Hn0sUuAMiBgwvO0JrEFmSHs2p9x1eWJBlhgVvN8tFI=";
+        let config = Config::parse("volume.kdl", text).unwrap();
+        let own = r#"backing "/dev/g" node="gamma"; asynchronous "gamma" lag="30s"
+            abandon "1f" for="gamma" reason="restored"; mount "/srv"#;
+        let address = r#"import-from "gamma"; address "192.0.2.10/24" interface="eth1" node="gamma"
+            unit "shop"#;
+        let extended = text
+            .replace("mount \"/srv", own)
+            .replace("unit \"shop", address);
+        let mut document = KdlDocument::parse_v2(&extended).unwrap();
+        insert_node(
+            &mut document,
+            "gamma",
+            key,
+            &["192.0.2.9".parse().unwrap()],
+            &config,
         );
-        group.volumes.extend_from_within(..);
-        let lines = explain_rebuild(&group, "beta");
-        assert!(
-            lines.len() == 2 && lines[1].contains("give beta a disk or file"),
-            "{lines:?}"
+        let groups =
+            |document: &KdlDocument| Config::parse("", &document.to_string()).unwrap().groups;
+        assert_eq!(
+            groups(&document)[0].volumes[0].asynchronous.nodes,
+            ["gamma"]
         );
-    }
 
-    #[test]
-    fn remove_node_names_the_command_that_removes_a_third_replica() {
-        let mut group = first_group(include_str!("../../../kdl-examples/volume.kdl"));
-        assert!(
-            explain_dependence(&group, "beta")
-                .unwrap()
-                .ends_with("too few candidates")
-        );
-        group.candidates.push("gamma".into());
-        assert!(
-            explain_dependence(&group, "gamma")
-                .unwrap()
-                .ends_with("volume replace-peer data gamma alpha")
-        );
-        group.volumes.clear();
-        assert_eq!(explain_dependence(&group, "gamma"), None);
+        delete_node(&mut document, "gamma").unwrap();
+        assert_eq!(groups(&document), config.groups);
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub enum Command {
     },
     /// Add a node to the cluster.
     ///
-    /// The node becomes a candidate of every group. It does not become a voter.
+    /// The node becomes a candidate of every group, and gets a replica of every volume. It does not become a voter.
     AddNode {
         /// Node name or ssh destination.
         node: String,
@@ -254,21 +254,6 @@ pub enum Command {
     /// Data that existed only on the lost nodes is lost. If one of them is still running, two nodes will be active at
     /// once. Read troubleshooting.md in the manual first.
     Force(Force),
-    /// Move a group's replicas to another node.
-    ///
-    /// Edits the configuration and prints the steps for the other nodes. The old replicas stay until the new ones are
-    /// in sync; run the command again to remove them.
-    ReplacePeer {
-        /// Name of the volume.
-        volume: String,
-        /// Node that has the replica now.
-        old: String,
-        /// Node that receives the replica.
-        new: String,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
-    },
     /// Manage replicated volumes.
     #[command(
         args_conflicts_with_subcommands = true,

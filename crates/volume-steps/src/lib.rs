@@ -20,7 +20,7 @@ pub mod service;
 mod tree;
 mod writers;
 
-pub use disk::{allocate, ensure_free_space, ensure_persistent, unused_path};
+pub use disk::{allocate, allocated, ensure_free_space, ensure_persistent, unused_path};
 
 use context::LocalVolume;
 use hotspare_bus::jobs::Job;

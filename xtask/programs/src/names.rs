@@ -11,12 +11,11 @@ const OPTIONS: [(&str, &str); 5] = [
     ("volume", "volumes"),
 ];
 /// Subcommands whose positional arguments are names.
-const POSITIONALS: [(&str, &str); 12] = [
+const POSITIONALS: [(&str, &str); 11] = [
     ("switchover", "groups"),
     ("remove-node", "nodes"),
     ("replace-node", "nodes"),
     ("voters", "nodes"),
-    ("replace-peer", "volumes"),
     ("timeline", "groups"),
     ("drill", "groups"),
     ("what-if lost", "nodes"),

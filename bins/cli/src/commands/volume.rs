@@ -1,4 +1,4 @@
-//! Forwards the single-node `hotspare volume` commands to the programs that implement them.
+//! Forwards the single-node `hotspare volume` commands to hotspare-replicate.
 
 use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
@@ -17,15 +17,10 @@ pub fn forward_help() {
     }
 }
 
-/// Executes the program that implements a single-node volume command. Returns only if that fails.
+/// Executes a single-node volume command. Returns only if that fails.
 pub fn forward(arguments: &[OsString]) -> Failure {
-    let (program, first, rest): (_, &[&str], _) = match arguments.split_first() {
-        Some((command, rest)) if command == "replace-peer" => ("hotspare", &["replace-peer"], rest),
-        _ => ("hotspare-replicate", &[], arguments),
-    };
-    std::process::Command::new(program)
-        .args(first)
-        .args(rest)
+    std::process::Command::new("hotspare-replicate")
+        .args(arguments)
         .replace_process()
         .help("On Debian and Ubuntu, volumes need the package hotspare-volumes.")
 }

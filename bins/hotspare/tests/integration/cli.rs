@@ -188,10 +188,6 @@ fn volume_forwards_replica_commands() {
         .env("PATH", dir.path())
         .assert()
         .stdout("hotspare-replicate status --help\n");
-    assert_eq!(
-        runs(&["replace-peer", "data", "beta", "gamma"]),
-        "hotspare replace-peer data beta gamma"
-    );
     let nothing = program()
         .args(["volume", "status", "data"])
         .env("PATH", "/nonexistent")

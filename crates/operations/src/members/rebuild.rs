@@ -1,4 +1,4 @@
-//! `hotspare replace-node --copy-from`: gives a new machine its files, ids and replicas.
+//! `hotspare add-node` and `replace-node --copy-from`: gives a new machine its files, ids and replicas.
 
 use crate::file_copy::{FileCopy, check_start};
 use hotspare_cluster::ensure_no_problems;
@@ -8,7 +8,7 @@ use hotspare_cluster::volume::ClusterVolume;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeAction;
-use hotspare_ui::args::DataOptions;
+use hotspare_ui::args::{Confirmation, DataOptions};
 
 #[derive(Default)]
 pub struct Rebuild {
@@ -17,14 +17,14 @@ pub struct Rebuild {
     copies: Vec<FileCopy>,
     /// Each volume with the steps that it still needs.
     volumes: Vec<(ClusterVolume, Vec<VolumeAction>)>,
-    pub summary: String,
+    summary: String,
 }
 
 impl Rebuild {
-    /// Checks everything for the `node` of the configuration `text`, and changes nothing.
-    pub fn plan(text: &str, node: &str, source: &str) -> Result<Self> {
+    /// Checks everything for the `node` of the configuration `text`, asks, and prepares the node before it joins.
+    pub fn prepare(text: &str, node: &str, source: Option<&str>, yes: bool) -> Result<Self> {
         ensure!(
-            node != source,
+            Some(node) != source,
             Usage,
             "--copy-from must name another node than {node}"
         );
@@ -34,10 +34,12 @@ impl Rebuild {
         };
         let mut problems = Vec::new();
         for group in parse(text)?.groups_of(node).filter(|it| !it.is_lock()) {
-            let copy = FileCopy::prepare(text, group, source, &[node.into()], false)?;
-            rebuild.summary += &copy.summary;
-            problems.extend(copy.problems.clone());
-            rebuild.copies.push(copy);
+            if let Some(source) = source {
+                let copy = FileCopy::prepare(text, group, source, &[node.into()], false)?;
+                rebuild.summary += &copy.summary;
+                problems.extend(copy.problems.clone());
+                rebuild.copies.push(copy);
+            }
             for volume in &group.volumes {
                 problems.extend(
                     rebuild
@@ -47,7 +49,17 @@ impl Rebuild {
                 );
             }
         }
-        ensure_no_problems(&problems).map(|()| rebuild)
+        ensure_no_problems(&problems)?;
+        let dry_run = false;
+        Confirmation { dry_run, yes }.approve(&rebuild.summary)?;
+
+        rebuild.copies.iter().try_for_each(FileCopy::run)?;
+        for (volume, steps) in &rebuild.volumes {
+            for step in steps {
+                volume.query::<serde_json::Value>(&rebuild.cluster, node, step.clone())?;
+            }
+        }
+        Ok(rebuild)
     }
 
     fn plan_volume(&mut self, text: &str, name: &str) -> Result {
@@ -91,17 +103,6 @@ impl Rebuild {
         }
         self.summary += &checked.summary;
         self.volumes.push((volume, steps));
-        Ok(())
-    }
-
-    /// Prepares the node before it joins.
-    pub fn prepare(&self) -> Result {
-        self.copies.iter().try_for_each(FileCopy::run)?;
-        for (volume, steps) in &self.volumes {
-            for step in steps {
-                volume.query::<serde_json::Value>(&self.cluster, &self.node, step.clone())?;
-            }
-        }
         Ok(())
     }
 

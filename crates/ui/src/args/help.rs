@@ -52,7 +52,7 @@ const ALL_COMMANDS: Sections = &[
         "Configuration",
         &["check", "push", "apply", "config", "explain"],
     ),
-    ("Volumes", &["volume", "replace-peer"]),
+    ("Volumes", &["volume"]),
     (
         "Testing and recovery",
         &["doctor", "drift", "rehearse", "what-if", "drill", "force"],

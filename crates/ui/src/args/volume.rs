@@ -10,8 +10,7 @@ Commands that run on one node (see hotspare-replicate(8)):
   saved         Export or discard the data that a resync replaced
   create        Create this node's replica
   resize        Grow the volume to the size of its backings
-  force         Promote an outdated replica
-  replace-peer  Move the replicas to another node";
+  force         Promote an outdated replica";
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
