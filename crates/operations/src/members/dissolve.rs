@@ -2,7 +2,7 @@
 
 use super::checks;
 use hotspare_cluster::{ensure_no_problems, volume_config};
-use hotspare_config::{Config, Group, PATH};
+use hotspare_config::{Config, Group, PATH, Volume};
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::require_root;
 use hotspare_os::paths::CONFIG_BACKUP;
@@ -14,17 +14,18 @@ use std::path::Path;
 
 /// Explains how to take a group's data off cluster storage, if it uses any.
 fn explain_storage_removal(group: &Group) -> Option<String> {
-    if let Some(volume) = group.volumes.first() {
+    let advice = |volume: &Volume| {
         let name = &volume.name;
-        return Some(
-            if group.volumes.len() == 1 && volume_config::is_plain(volume) {
-                format!("To move the data to a local directory, run: hotspare volume remove {name}")
-            } else {
-                format!(
-                    "Stop all writes, copy the data to local storage, then run: hotspare volume remove {name} --discard"
-                )
-            },
-        );
+        if volume_config::is_plain(volume) {
+            format!("To move the data to a local directory, run: hotspare volume remove {name}")
+        } else {
+            format!(
+                "Stop all writes, copy the data to local storage, then run: hotspare volume remove {name} --discard"
+            )
+        }
+    };
+    if !group.volumes.is_empty() {
+        return Some(Vec::from_iter(group.volumes.iter().map(advice)).join("\n"));
     }
     (!group.shared.is_empty())
         .then(|| "Move the data to local storage and remove the `shared` lines first.".into())
@@ -208,19 +209,23 @@ mod tests {
     }
 
     #[test]
-    fn dissolve_advises_a_manual_copy_where_volume_remove_makes_none() {
-        let mut several = first_group(include_str!("../../../../kdl-examples/volume.kdl"));
-        let mut raw = several.clone();
-        several.volumes.extend_from_within(..);
-        raw.volumes[0].mount = None;
-        for group in [several, raw] {
-            let help = explain_storage_removal(&group).unwrap();
-            assert!(
-                help.starts_with("Stop all writes")
-                    && help.ends_with("volume remove data --discard"),
-                "{help}"
-            );
-        }
+    fn dissolve_advises_a_manual_copy_only_where_volume_remove_makes_none() {
+        let mut group = first_group(include_str!("../../../../kdl-examples/volume.kdl"));
+        group.volumes.extend_from_within(..);
+        group.volumes[1].name = "log".into();
+        let help = explain_storage_removal(&group).unwrap();
+        assert!(
+            help.contains("volume remove data\n") && help.ends_with("volume remove log"),
+            "{help}"
+        );
+
+        group.volumes[1].mount = None;
+        let help = explain_storage_removal(&group).unwrap();
+        assert!(
+            help.contains("volume remove data\nStop all writes")
+                && help.ends_with("volume remove log --discard"),
+            "{help}"
+        );
     }
 
     #[test]
