@@ -33,6 +33,18 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
         *from = from.canonicalize().cannot(Exit::Usage, "read", &from)?;
     }
 
+    if let VolumeCommand::Grow {
+        volume,
+        size: Some(size),
+        ..
+    } = &command
+        && config
+            .volume(volume)
+            .is_some_and(|(_, it)| it.size.is_some())
+    {
+        return grow::push_size(&active::text(), volume, *size, confirmation);
+    }
+
     let cluster = SshCluster::default();
     plan(&cluster, &active::text(), me, &command)?.execute(&cluster, confirmation)?;
     Ok(Exit::Done)

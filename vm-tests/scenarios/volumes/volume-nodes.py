@@ -8,6 +8,7 @@ from packages import logins
 from volumes import WRITER, acknowledged, make_copies, nothing_is_lost, wait_equal, wait_writes
 
 FILE, IMAGE = "/etc/hotspare/cluster.kdl", "/var/lib/data.img"
+SITE = "/etc/nginx/sites-enabled/default"
 LOG = 'volume "log" { backing "/var/lib/log.img"; create size="32MiB"; frontend "socket"; }'
 
 
@@ -24,12 +25,21 @@ def wait_in_sync(primary, standby):
 make_copies(alpha, beta)
 start_all()
 cloud.copy_text("/etc/systemd/system/writer.service", WRITER)
+cloud.copy_text(SITE, alpha.succeed(f"cat {SITE}"))
 cloud.succeed("systemctl daemon-reload")
 logins(alpha, beta, witness, cloud)
 wait_equal(alpha, beta)
 push(alpha.succeed(f"cat {FILE}").replace('unit "writer.service"', f'{LOG}; unit "writer.service"'))
 wait_in_sync(alpha, beta)
 writer = alpha.get_unit_property("writer.service", "InvocationID")
+
+with subtest("volume grow edits a declared size, and returns when the volume has it"):
+    refuse(beta, "hotspare volume grow log --size 16M", "at least")
+    run(beta, "hotspare volume grow log --size 48M")
+    witness.succeed(f"grep 'create size=\"48MiB\"' {FILE}")
+    alpha.succeed(f"hotspare volume status log --json | jq -e '.bytes > {47 << 20}'")
+    refuse(beta, "hotspare volume grow log --size 40M", "cannot shrink")
+    wait_in_sync(alpha, beta)
 
 with subtest("add-node refuses a backing with data, and otherwise returns when the replicas are in sync"):
     cloud.succeed(f"echo precious > {IMAGE}")

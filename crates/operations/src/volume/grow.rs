@@ -1,10 +1,38 @@
 //! `hotspare volume grow`: enlarge the backings, the volume and its file system while the service runs.
 
+use hotspare_cluster::distribute::{Rollout, RolloutOptions};
+use hotspare_cluster::lines::{Line, group_blocks};
 use hotspare_cluster::procedure::{Cluster, Plan};
 use hotspare_cluster::volume::ClusterVolume;
+use hotspare_node::edit::{edited, parse, set_string};
 use hotspare_os::prelude::*;
 use hotspare_protocol::volume::VolumeAction;
+use hotspare_remote::Ssh;
+use hotspare_ui::args::Confirmation;
 use hotspare_ui::format::bytes;
+
+/// Pushes the configuration `text` with another `size` for the volume `name`, which the nodes then grow themselves.
+pub fn push_size(text: &str, name: &str, size: u64, confirmation: Confirmation) -> Result<Exit> {
+    let text = &edited(text, |document| {
+        let volumes = group_blocks(document).flatten();
+        let volumes = volumes.filter(|line| line.is("volume") && line.argument() == Some(name));
+        let lines = volumes.flat_map(|volume| volume.iter_children_mut());
+        for entry in lines
+            .filter(|it| it.is("create"))
+            .filter_map(|it| it.entry_mut("size"))
+        {
+            set_string(entry, &format!("{}MiB", size >> 20));
+        }
+    })?;
+    let rollout = Rollout::begin(&Ssh, &parse(text)?)?;
+    rollout.ensure_current(text)?;
+    let options = RolloutOptions {
+        dry_run: confirmation.dry_run,
+        yes: confirmation.yes,
+        ..Default::default()
+    };
+    rollout.apply_reversibly(text, options)
+}
 
 /// The service runs after each step, and a larger backing does no harm, so this plan has no commit.
 pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>) -> Result<Plan> {
