@@ -172,7 +172,7 @@ fn filter(ip: IpAddr) -> Vec<SockFilter> {
 }
 
 /// Returns the primary name of an interface.
-fn name_of(index: u32) -> io::Result<String> {
+pub(crate) fn name_of(index: u32) -> io::Result<String> {
     let name = nix::net::if_::if_indextoname(index)?;
     name.into_string()
         .map_err(|_| io::ErrorKind::InvalidData.into())

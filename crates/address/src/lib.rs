@@ -7,6 +7,7 @@ mod link;
 mod netlink;
 pub mod nonlocal_bind;
 pub mod queues;
+pub mod raw;
 mod response;
 mod route;
 pub mod servers;
@@ -14,12 +15,12 @@ mod sock_diag;
 mod tickle;
 
 pub use connections::{connections, reset_connections};
-pub use link::Link;
+pub use link::{Link, mtu};
 pub use netlink::{
     AddressError, Netlink, NetlinkWatch, PreparedRemoval, interface_index, kernel_name,
 };
 pub use response::ResponseWatch;
-pub use route::Route;
+pub use route::{Route, default_interfaces, interface_to};
 pub use tickle::tickle;
 
 use ipnetwork::IpNetwork;

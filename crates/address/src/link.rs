@@ -1,9 +1,10 @@
 //! The current state of an interface (netdevice(7)). Both the carrier and a bond's MAC address can change.
 
+use nix::errno::Errno;
 use nix::libc::{self, c_char};
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+use socket2::{Domain, Socket, Type};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::path::Path;
 
 /// The MAC address and carrier state of an interface.
@@ -19,15 +20,8 @@ impl Link {
     /// Queries an interface by its name or an alternative name.
     pub fn query(interface: &str) -> io::Result<Link> {
         let interface = &crate::netlink::kernel_name(interface);
-        let socket = socket(
-            AddressFamily::Inet,
-            SockType::Datagram,
-            SockFlag::SOCK_CLOEXEC,
-            None,
-        )?;
-        let (mut flags, mut address) = (request(interface)?, request(interface)?);
-        ioctl(&socket, libc::SIOCGIFFLAGS, &mut flags)?;
-        ioctl(&socket, libc::SIOCGIFHWADDR, &mut address)?;
+        let flags = ioctl(interface, libc::SIOCGIFFLAGS)?;
+        let address = ioctl(interface, libc::SIOCGIFHWADDR)?;
         // SAFETY: each ioctl has initialised the union member that is read here.
         #[allow(unsafe_code)]
         let (flags, address) = unsafe { (flags.ifr_ifru.ifru_flags, address.ifr_ifru.ifru_hwaddr) };
@@ -45,7 +39,16 @@ impl Link {
     }
 }
 
-fn request(interface: &str) -> io::Result<libc::ifreq> {
+/// Returns the MTU of an interface. It avoids /sys, which in a container may show another network namespace.
+#[must_use]
+pub fn mtu(interface: &str) -> Option<u32> {
+    let reply = ioctl(interface, libc::SIOCGIFMTU).ok()?;
+    // SAFETY: the ioctl has initialised this union member.
+    #[allow(unsafe_code)]
+    unsafe { reply.ifr_ifru.ifru_mtu }.try_into().ok()
+}
+
+fn ioctl(interface: &str, operation: libc::Ioctl) -> io::Result<libc::ifreq> {
     // SAFETY: `ifreq` is plain data, and all zeros is a valid value.
     #[allow(unsafe_code)]
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -55,24 +58,12 @@ fn request(interface: &str) -> io::Result<libc::ifreq> {
     for (character, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
         *character = c_char::from_ne_bytes([byte]);
     }
-    Ok(request)
-}
 
-fn ioctl(socket: &OwnedFd, operation: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
-    // SAFETY: both ioctls take a writable `struct ifreq` with a NUL-terminated name.
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+    // SAFETY: these ioctls take a writable `struct ifreq` with a NUL-terminated name.
     #[allow(unsafe_code)]
-    let answer = unsafe {
-        libc::ioctl(
-            socket.as_raw_fd(),
-            operation as _,
-            std::ptr::from_mut(request),
-        )
-    };
-    if answer < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(())
-    }
+    Errno::result(unsafe { libc::ioctl(socket.as_raw_fd(), operation as _, &raw mut request) })?;
+    Ok(request)
 }
 
 /// Returns whether the interface is an empty bridge, such as one for local guests that have not started.

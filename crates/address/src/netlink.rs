@@ -101,13 +101,17 @@ pub struct Netlink {
     sequence: u32,
 }
 
-fn message(index: u32, net: IpNetwork) -> AddressMessage {
-    let mut message = AddressMessage::default();
-    message.header.family = if net.is_ipv4() {
+pub(crate) fn family(ip: IpAddr) -> AddressFamily {
+    if ip.is_ipv4() {
         AddressFamily::Inet
     } else {
         AddressFamily::Inet6
-    };
+    }
+}
+
+fn message(index: u32, net: IpNetwork) -> AddressMessage {
+    let mut message = AddressMessage::default();
+    message.header.family = family(net.ip());
     message.header.prefix_len = net.prefix();
     message.header.index = index;
     message.attributes.push(AddressAttribute::Local(net.ip()));
@@ -301,11 +305,7 @@ impl Netlink {
     /// Returns the interface index and prefix length of every local instance of `ip`.
     pub fn find(&mut self, ip: IpAddr) -> Result<Vec<(u32, u8)>, AddressError> {
         let mut query = AddressMessage::default();
-        query.header.family = if ip.is_ipv4() {
-            AddressFamily::Inet
-        } else {
-            AddressFamily::Inet6
-        };
+        query.header.family = family(ip);
         let replies = self.request(RouteNetlinkMessage::GetAddress(query), NLM_F_DUMP)?;
         let found = replies.into_iter().filter_map(|reply| match reply {
             RouteNetlinkMessage::NewAddress(address) => {

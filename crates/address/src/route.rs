@@ -1,8 +1,9 @@
 //! Routes that live with a floating address.
 
+use crate::netlink::family;
 use crate::{AddressError, Netlink, is_link_scoped};
 use ipnetwork::IpNetwork;
-use netlink_packet_core::{NLM_F_ACK, NLM_F_CREATE};
+use netlink_packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP};
 use netlink_packet_route::route::{
     RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
@@ -57,11 +58,7 @@ impl Route {
         let is_ipv4 = self.destination.is_ipv4();
         let mut message = RouteMessage::default();
         let header = &mut message.header;
-        header.address_family = if is_ipv4 {
-            AddressFamily::Inet
-        } else {
-            AddressFamily::Inet6
-        };
+        header.address_family = family(self.destination.ip());
         header.destination_prefix_length = self.destination.prefix();
         header.table = RouteHeader::RT_TABLE_MAIN;
         header.protocol = RouteProtocol::Static;
@@ -138,6 +135,54 @@ impl Netlink {
     }
 }
 
+/// Returns the interface through which the kernel sends to `ip`.
+#[must_use]
+pub fn interface_to(ip: IpAddr) -> Option<String> {
+    let mut query = RouteMessage::default();
+    query.header.address_family = family(ip);
+    query.header.destination_prefix_length = IpNetwork::from(ip).prefix();
+    query
+        .attributes
+        .push(RouteAttribute::Destination(ip.into()));
+    first_interface(query, NLM_F_ACK, |_| true)
+}
+
+/// Returns the interfaces of the preferred IPv4 and IPv6 default routes.
+#[must_use]
+pub fn default_interfaces() -> [Option<String>; 2] {
+    [AddressFamily::Inet, AddressFamily::Inet6].map(|family| {
+        let mut query = RouteMessage::default();
+        query.header.address_family = family;
+        // A kernel without IPv6 answers with the routes of all families.
+        first_interface(query, NLM_F_DUMP, |it| {
+            it.address_family == family
+                && it.table == RouteHeader::RT_TABLE_MAIN
+                && it.destination_prefix_length == 0
+        })
+    })
+}
+
+fn first_interface(
+    query: RouteMessage,
+    flags: u16,
+    is_wanted: impl Fn(&RouteHeader) -> bool,
+) -> Option<String> {
+    let replies = Netlink::new()
+        .ok()?
+        .request(RouteNetlinkMessage::GetRoute(query), flags)
+        .ok()?;
+    let mut attributes = replies.into_iter().flat_map(|reply| match reply {
+        RouteNetlinkMessage::NewRoute(route) if is_wanted(&route.header) => route.attributes,
+        _ => Vec::new(),
+    });
+    let index = attributes.find_map(|attribute| match attribute {
+        RouteAttribute::Oif(index) => Some(index),
+        RouteAttribute::MultiPath(hops) => Some(hops.first()?.interface_index),
+        _ => None,
+    })?;
+    crate::announce::name_of(index).ok()
+}
+
 fn outcome(
     result: Result<(), AddressError>,
     harmless: [i32; 2],
@@ -176,6 +221,41 @@ mod tests {
             String::from_utf8_lossy(&done.stderr)
         );
         String::from_utf8(done.stdout).unwrap()
+    }
+
+    /// Runs in a private network namespace.
+    #[test]
+    fn finds_the_interfaces_of_routes() {
+        if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
+            return assert!(!nix::unistd::geteuid().is_root());
+        }
+        for words in [
+            "link add one mtu 1400 type veth peer name other",
+            "link set other up",
+            "link set one up",
+            "addr add dev one 192.0.2.1/24",
+            "addr add dev other 198.51.100.1/24",
+            "addr add dev other 2001:db8::1/64 nodad",
+            "route add default via 198.51.100.254 table 7",
+        ] {
+            ip(words);
+        }
+        let to = |ip: &str| interface_to(ip.parse().unwrap());
+        assert_eq!(default_interfaces(), [None, None]);
+        assert_eq!(to("203.0.113.1"), None);
+
+        ip("route add default via 198.51.100.254 metric 20");
+        ip("route add default via 192.0.2.254 metric 10");
+        ip("-6 route add default nexthop via 2001:db8::fe nexthop via 2001:db8::fd");
+        let [one, other] = ["one", "other"].map(|name| Some(name.to_owned()));
+        assert_eq!(to("203.0.113.1"), one);
+        assert_eq!(to("198.51.100.2"), other);
+        assert_eq!(to("2001:db8::2"), other);
+        assert_eq!(default_interfaces(), [one, other]);
+        assert_eq!(
+            ["one", "other", "none"].map(crate::mtu),
+            [Some(1400), Some(1500), None]
+        );
     }
 
     /// Runs in a private network namespace.

@@ -1,6 +1,6 @@
 //! The kernel's socket monitoring interface, sock_diag(7). Listing sockets needs no privileges.
 
-use netlink_sys::Socket;
+use crate::raw::{NLM_F_ACK, NLM_F_DUMP, RawNetlink, find};
 use nix::libc::NETLINK_SOCK_DIAG;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,11 +11,6 @@ use std::ops::Range;
 const TCPDIAG_GETSOCK: u16 = 18;
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
-const NLMSG_ERROR: u16 = 2;
-const NLMSG_DONE: u16 = 3;
-const REQUEST: u16 = 1;
-const ACK: u16 = 4;
-const DUMP: u16 = 0x300;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 const AF_UNIX: u8 = 1;
@@ -30,8 +25,6 @@ const UNIX_DIAG_RQLEN: u16 = 4;
 const UNIX_SHOW: u32 = 0x15;
 /// Size of `struct unix_diag_msg`.
 const UNIX_REPLY_LEN: usize = 16;
-/// Size of `struct nlmsghdr`, which precedes `inet_diag_req`, `inet_diag_req_v2` or `inet_diag_msg`.
-const HEADER: usize = 16;
 /// Size of `struct inet_diag_msg`, which the attributes follow.
 const REPLY_LEN: usize = 72;
 /// Position of `struct inet_diag_sockid` in `inet_diag_req_v2` and in a reply.
@@ -110,19 +103,8 @@ impl Entry {
 
     /// Reads the number at `offset` in the attribute of this `kind`.
     fn number(&self, kind: u16, offset: usize) -> Option<u64> {
-        let value = attribute(&self.0[REPLY_LEN..], kind)?;
+        let value = find(&self.0[REPLY_LEN..], kind)?;
         Some(u64::from_ne_bytes(*value.get(offset..)?.first_chunk()?))
-    }
-}
-
-fn attribute(mut rest: &[u8], kind: u16) -> Option<&[u8]> {
-    loop {
-        let length = usize::from(u16::from_ne_bytes(*rest.first_chunk()?));
-        let value = rest.get(4..length)?;
-        if rest[2..4] == kind.to_ne_bytes() {
-            return Some(value);
-        }
-        rest = rest.get(length.next_multiple_of(4)..)?;
     }
 }
 
@@ -142,9 +124,9 @@ impl UnixSocket {
         let rest = body.get(UNIX_REPLY_LEN..)?;
         Some(Self {
             inode: u32::from_ne_bytes(*body[4..].first_chunk()?),
-            name: attribute(rest, UNIX_DIAG_NAME)?.to_vec(),
-            queued: u32::from_ne_bytes(*attribute(rest, UNIX_DIAG_RQLEN)?.first_chunk()?),
-            peer: attribute(rest, UNIX_DIAG_PEER)
+            name: find(rest, UNIX_DIAG_NAME)?.to_vec(),
+            queued: u32::from_ne_bytes(*find(rest, UNIX_DIAG_RQLEN)?.first_chunk()?),
+            peer: find(rest, UNIX_DIAG_PEER)
                 .and_then(<[u8]>::first_chunk)
                 .map_or(0, |it| u32::from_ne_bytes(*it)),
         })
@@ -152,14 +134,11 @@ impl UnixSocket {
 }
 
 /// A connection to the interface. `states` is a mask with one bit for each TCP state.
-pub struct SockDiag(Socket);
+pub struct SockDiag(RawNetlink);
 
 impl SockDiag {
     pub fn open() -> io::Result<SockDiag> {
-        let socket = Socket::new(NETLINK_SOCK_DIAG)?;
-        socket.bind_auto()?;
-        socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
-        Ok(SockDiag(socket))
+        RawNetlink::open(NETLINK_SOCK_DIAG).map(SockDiag)
     }
 
     /// Lists the TCP sockets that `select` accepts. [`Entry::read`] and [`Entry::written`] need `with_counters`.
@@ -172,14 +151,15 @@ impl SockDiag {
         let mut body = [0; DUMP_REQUEST_LEN];
         body[EXTENSIONS] = u8::from(with_counters) << (INET_DIAG_INFO - 1);
         body[STATES].copy_from_slice(&states.to_ne_bytes());
-        self.call(&request(TCPDIAG_GETSOCK, DUMP, &body), select)
+        self.dump(TCPDIAG_GETSOCK, &body, select)
     }
 
     pub fn udp(&self, states: u32, select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
         let mut found = Vec::new();
         for family in [AF_INET, AF_INET6] {
-            found.extend(self.call(
-                &request(SOCK_DIAG_BY_FAMILY, DUMP, &selector(family, UDP, states)),
+            found.extend(self.dump(
+                SOCK_DIAG_BY_FAMILY,
+                &selector(family, UDP, states),
                 &select,
             )?);
         }
@@ -190,16 +170,13 @@ impl SockDiag {
         // `struct unix_diag_req` begins like the request for the other families.
         let mut body = selector(AF_UNIX, 0, states);
         body[12..16].copy_from_slice(&UNIX_SHOW.to_ne_bytes());
-        self.0.send(&request(SOCK_DIAG_BY_FAMILY, DUMP, &body), 0)?;
 
         let mut found = Vec::new();
-        read(&self.0, |kind, body| match kind {
-            NLMSG_DONE | NLMSG_ERROR => decode_ack(body).map(|()| true),
-            _ => {
+        self.0
+            .call(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &body, |body| {
                 found.extend(UnixSocket::decode(body).filter(|it| it.inode != 0));
-                Ok(false)
-            }
-        })?;
+                Ok(())
+            })?;
         Ok(found)
     }
 
@@ -207,20 +184,22 @@ impl SockDiag {
     pub fn destroy(&self, entry: &Entry) -> io::Result<()> {
         let mut body = selector(entry.0[0], TCP, u32::MAX);
         body[ID].copy_from_slice(&entry.0[REPLY_ID]);
-        self.call(&request(SOCK_DESTROY, ACK, &body), |_| false)
-            .map(drop)
+        self.0.call(SOCK_DESTROY, NLM_F_ACK, &body, |_| Ok(()))
     }
 
-    fn call(&self, request: &[u8], select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
+    fn dump(
+        &self,
+        kind: u16,
+        request: &[u8],
+        select: impl Fn(&Entry) -> bool,
+    ) -> io::Result<Vec<Entry>> {
         let mut found = Vec::new();
-        self.0.send(request, 0)?;
-        read(&self.0, |kind, body| match kind {
-            NLMSG_DONE | NLMSG_ERROR => decode_ack(body).map(|()| true),
-            _ if body.len() < REPLY_LEN => Err(io::ErrorKind::InvalidData.into()),
-            _ => {
-                found.extend(Some(Entry(body.to_vec())).filter(&select));
-                Ok(false)
+        self.0.call(kind, NLM_F_DUMP, request, |body| {
+            if body.len() < REPLY_LEN {
+                return Err(io::ErrorKind::InvalidData.into());
             }
+            found.extend(Some(Entry(body.to_vec())).filter(&select));
+            Ok(())
         })?;
         Ok(found)
     }
@@ -234,16 +213,6 @@ fn selector(family: u8, protocol: u8, states: u32) -> [u8; ID.end] {
     body
 }
 
-fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![0; HEADER];
-    let length = u32::try_from(HEADER + body.len()).expect("short");
-    bytes[0..4].copy_from_slice(&length.to_ne_bytes());
-    bytes[4..6].copy_from_slice(&kind.to_ne_bytes());
-    bytes[6..8].copy_from_slice(&(REQUEST | flags).to_ne_bytes());
-    bytes.extend_from_slice(body);
-    bytes
-}
-
 /// Decodes a socket address from a port and an IP address in network byte order.
 fn decode_endpoint(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
     let bytes: [u8; 16] = ip.try_into().expect("sixteen");
@@ -252,38 +221,4 @@ fn decode_endpoint(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
         _ => IpAddr::V6(Ipv6Addr::from(bytes)).to_canonical(),
     };
     (ip, u16::from_be_bytes([port[0], port[1]])).into()
-}
-
-/// Calls `each` with the type and body of every reply message until it returns true.
-fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -> io::Result<()> {
-    loop {
-        let (buffer, _) = socket.recv_from_full()?;
-        let mut rest = buffer.as_slice();
-        while let Some((header, _)) = rest.split_first_chunk::<HEADER>() {
-            let length = u32::from_ne_bytes(header[0..4].try_into().expect("four"));
-            let length = usize::try_from(length).unwrap_or(usize::MAX);
-            let Some(body) = rest.get(HEADER..length) else {
-                return Err(io::ErrorKind::InvalidData.into());
-            };
-            if each(
-                u16::from_ne_bytes(header[4..6].try_into().expect("two")),
-                body,
-            )? {
-                return Ok(());
-            }
-            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
-        }
-    }
-}
-
-/// Converts the body of an `NLMSG_ERROR` or `NLMSG_DONE` message to a result.
-fn decode_ack(body: &[u8]) -> io::Result<()> {
-    let code = body
-        .first_chunk()
-        .map_or(0, |bytes| i32::from_ne_bytes(*bytes));
-    if code >= 0 {
-        Ok(())
-    } else {
-        Err(io::Error::from_raw_os_error(-code))
-    }
 }

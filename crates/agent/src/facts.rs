@@ -6,7 +6,6 @@ use hotspare_checks::properties::LoadedUnits;
 use hotspare_daemon::{clock, clusters};
 use hotspare_node::active;
 use hotspare_os::prelude::*;
-use hotspare_os::process::output;
 use hotspare_os::{paths, systemctl};
 use hotspare_protocol::{Facts, local_networks};
 use hotspare_units::unit_files::UnitFiles;
@@ -30,7 +29,7 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
     Ok(Facts {
         key: hotspare_node::key::public(paths::KEY).ok(),
         systemd: systemctl::version().unwrap_or(0),
-        default_interfaces: ["-4", "-6"].map(default_interface),
+        default_interfaces: hotspare_address::default_interfaces(),
         text: hotspare_config::read(file)
             .ok()
             .map(|bytes| hotspare_config::decode(&bytes)),
@@ -79,15 +78,6 @@ fn is_in_use(ip: IpAddr) -> bool {
         return false;
     };
     own.ip() == ip || is_answered(&interface, ip)
-}
-
-fn default_interface(family: &str) -> Option<String> {
-    let routes = output("ip", &[family, "route", "show", "default"])?;
-    routes
-        .split_whitespace()
-        .skip_while(|word| *word != "dev")
-        .nth(1)
-        .map(str::to_owned)
 }
 
 fn is_busy(port: u16) -> bool {

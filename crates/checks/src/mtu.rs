@@ -1,6 +1,7 @@
 //! Detects path MTU black holes. If a switch or tunnel drops large packets, the peer looks healthy but replication stalls.
 
 use super::Report;
+use hotspare_address::{interface_to, mtu};
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::resolver;
 use hotspare_os::process::output;
@@ -26,7 +27,7 @@ pub fn check_paths(config: &Config, me: &Node, group: &Group, report: &mut Repor
         .filter(|name| **name != me.name && !config.is_lost(name));
     for node in others.filter_map(|name| config.node(name)) {
         for link in node.links.iter().flat_map(resolver::lookup).flatten() {
-            let Some(sent) = interface_mtu(link) else {
+            let Some(sent) = interface_to(link).and_then(|it| mtu(&it)) else {
                 continue;
             };
             match find_path_mtu(sent, |size| ping(link, size)) {
@@ -48,14 +49,6 @@ fn describe(node: &str, link: IpAddr, limit: u32, sent: u32) -> String {
         "the path MTU to {node} ({link}) is {limit} but the interface MTU is {sent}, so replicas cannot resync. \
          Set the same MTU along the whole path, or set {limit} on both nodes"
     )
-}
-
-/// Returns the MTU of the interface that routes to `link`.
-fn interface_mtu(link: IpAddr) -> Option<u32> {
-    let route = output("ip", &["-oneline", "route", "get", &link.to_string()])?;
-    let mut words = route.split_whitespace();
-    words.find(|word| *word == "dev")?;
-    super::host::mtu(words.next()?)
 }
 
 /// Returns whether an unfragmented ping of `size` bytes, including headers, gets a reply.

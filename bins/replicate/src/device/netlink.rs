@@ -1,18 +1,14 @@
 //! Configures the kernel's NBD client over generic netlink (linux/nbd-netlink.h).
 
 use crate::net::nbd::Export;
-use netlink_sys::{Socket, SocketAddr};
+use hotspare_address::raw::{NLM_F_ACK, RawNetlink, find};
 use nix::libc::NETLINK_GENERIC;
 use socket2::SockRef;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 
-const HEADER: usize = 16; // struct nlmsghdr
 const GENERIC: usize = 4; // struct genlmsghdr
-const REQUEST: u16 = 1;
-const ACK: u16 = 4;
-const NLMSG_ERROR: u16 = 2;
 const GENL_ID_CTRL: u16 = 16;
 const CTRL_CMD_GETFAMILY: u8 = 3;
 const CTRL_ATTR_FAMILY_ID: u16 = 1;
@@ -46,57 +42,15 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn find(attributes: &[u8], kind: u16) -> Option<&[u8]> {
-    let mut rest = attributes;
-    while let Some((head, _)) = rest.split_first_chunk::<4>() {
-        let [length, found] = [[head[0], head[1]], [head[2], head[3]]].map(u16::from_ne_bytes);
-        let length = usize::from(length);
-        let value = rest.get(4..length)?;
-        if found & !NESTED == kind {
-            return Some(value);
-        }
-        rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
-    }
-    None
-}
-
 /// Sends `command` to `family` and returns the attributes of the reply, if any.
 fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
-    let socket = Socket::new(NETLINK_GENERIC)?;
-    socket.bind_auto()?;
-    socket.connect(&SocketAddr::new(0, 0))?;
-
-    let length = u32::try_from(HEADER + GENERIC + attributes.len()).expect("short");
-    let mut bytes = length.to_ne_bytes().to_vec();
-    bytes.extend([family.to_ne_bytes(), (REQUEST | ACK).to_ne_bytes()].concat());
-    bytes.extend([0; 8]);
-    bytes.extend([command, 1, 0, 0]);
-    bytes.extend(attributes);
-    socket.send(&bytes, 0)?;
-
+    let body = [&[command, 1, 0, 0], attributes].concat();
     let mut answer = Vec::new();
-    loop {
-        let (buffer, _) = socket.recv_from_full()?;
-        let mut rest = buffer.as_slice();
-        while let Some((header, _)) = rest.split_first_chunk::<HEADER>() {
-            let length = u32::from_ne_bytes(*header.first_chunk().expect("longer")) as usize;
-            let Some(body) = rest.get(HEADER..length) else {
-                return Err(io::ErrorKind::InvalidData.into());
-            };
-            if u16::from_ne_bytes([header[4], header[5]]) == NLMSG_ERROR {
-                let code = body
-                    .first_chunk()
-                    .map_or(0, |bytes| i32::from_ne_bytes(*bytes));
-                return if code == 0 {
-                    Ok(answer)
-                } else {
-                    Err(io::Error::from_raw_os_error(-code))
-                };
-            }
-            answer = body.get(GENERIC..).unwrap_or_default().to_vec();
-            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
-        }
-    }
+    RawNetlink::open(NETLINK_GENERIC)?.call(family, NLM_F_ACK, &body, |reply| {
+        answer = reply.get(GENERIC..).unwrap_or_default().to_vec();
+        Ok(())
+    })?;
+    Ok(answer)
 }
 
 fn family() -> io::Result<u16> {
