@@ -68,7 +68,7 @@ pub fn without_configuration(error: &str) -> Verdict<'static> {
                 StateUnknown,
                 "cannot assess the cluster without its configuration ({error}); {action}"
             )
-            .advise([action.into()]),
+            .advise([action]),
         ],
     }
 }
@@ -87,7 +87,7 @@ fn unknown_state(snapshot: &Snapshot) -> Diagnosis {
         "{cause}no service reports its state to {me}; {action}"
     )
     .on(me)
-    .advise([action.into()])
+    .advise([action])
 }
 
 /// `outlook` is what would happen to the group if its primary died.
@@ -137,7 +137,7 @@ fn assess_group<'a>(
         .find(|finding| finding.cause == DiagnosisKind::Paused)
         && let Some(choice) = outage::replica_choice(snapshot)
     {
-        paused.actions = vec![choice];
+        paused.actions = vec![choice.into()];
     }
 
     let mismatched = snapshot.mismatched_voters(&state);
@@ -188,7 +188,7 @@ fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Diagnosis> 
             let mut finding = if reason.cause == Cause::Footprint {
                 finding!(Footprint, "{runs}, but may not work the same on every node")
                     .because([Explanation::reported(name, &reason.text)])
-                    .advise(["run `hotspare drift` to fix or accept it".into()])
+                    .advise(["run `hotspare drift` to fix or accept it"])
             } else {
                 finding!(Warning, "{} on {name}: {}", state.group.name, reason.text)
             };
@@ -204,7 +204,7 @@ fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Diagnosis> 
                 finding!(WitnessUnhealthy, "{runs}, but {name} is unhealthy")
                     .on(name)
                     .because([Explanation::reported(name, &reason.text)])
-                    .advise([format!("on {name}, run `hotspare health`")]),
+                    .advise([advice::run(name, "hotspare health")]),
             );
         }
     }

@@ -14,8 +14,8 @@ pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
     }
 
     for group in &verdict.groups {
-        let own = advice::run_doctor(me);
-        let actions = crate::select(group.actions(), |action| !action.starts_with(&own));
+        let mut actions = group.actions().to_vec();
+        actions.retain(|action| action.kind != advice::run_doctor(me).kind);
         let text = group
             .text_with(&actions)
             .lines()

@@ -8,6 +8,7 @@ macro_rules! finding {
 }
 
 mod absence;
+pub mod action;
 pub mod assessment;
 pub mod doctor;
 pub mod explanation;

@@ -1,6 +1,7 @@
 //! The result of an assessment. Every interface renders this, and none derives a grade of its own.
 
 use super::group::GroupState;
+use crate::action::Action;
 use crate::explanation::Explanation;
 use hotspare_core::eligibility::Cause;
 use hotspare_os::prelude::*;
@@ -76,7 +77,7 @@ pub struct Diagnosis {
     #[serde(skip)]
     pub details: Vec<Explanation>,
     /// Alternatives, the least destructive one first.
-    pub actions: Vec<String>,
+    pub actions: Vec<Action>,
 }
 
 impl Diagnosis {
@@ -110,13 +111,13 @@ impl Diagnosis {
         self
     }
 
-    pub fn advise(mut self, actions: impl IntoIterator<Item = String>) -> Diagnosis {
-        self.actions.extend(actions);
+    pub fn advise(mut self, actions: impl IntoIterator<Item = impl Into<Action>>) -> Diagnosis {
+        self.actions.extend(actions.into_iter().map(Into::into));
         self
     }
 
     /// Adds pairs of a reason and its action.
-    pub fn explain(mut self, pairs: impl IntoIterator<Item = (Explanation, String)>) -> Diagnosis {
+    pub fn explain(mut self, pairs: impl IntoIterator<Item = (Explanation, Action)>) -> Diagnosis {
         for (reason, action) in pairs {
             self.reasons.push(reason);
             self.actions.push(action);
@@ -221,7 +222,7 @@ impl Assessment<'_> {
     }
 
     /// Returns the actions for the worst fault.
-    pub fn actions(&self) -> &[String] {
+    pub fn actions(&self) -> &[Action] {
         self.faults().next().map_or(&[], |worst| &worst.actions)
     }
 
@@ -231,13 +232,13 @@ impl Assessment<'_> {
     }
 
     /// Like [`Self::text`], with a selection of the actions.
-    pub fn text_with(&self, actions: &[String]) -> String {
+    pub fn text_with(&self, actions: &[Action]) -> String {
         let mut text = format!("{} {}", self.word(), self.headline());
         for reason in self.reasons() {
             text += &format!("\nreason: {reason}");
         }
         for action in actions {
-            text += &format!("\naction: {action}");
+            text += &format!("\naction: {}", action.text);
         }
         text
     }

@@ -1,5 +1,6 @@
 //! The actions that several findings share. Commands are in backticks and can be run as printed.
 
+use crate::action::{Action, ActionKind};
 use crate::explanation::Explanation;
 use crate::failure;
 use crate::group::{CandidateState, GroupState};
@@ -7,9 +8,6 @@ use crate::select;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Subcause};
 use hotspare_node::active;
-
-/// Begins the action for a paused group without a primary.
-pub const RESUME: &str = "run `hotspare resume`";
 
 /// Says how the nodes get the newest configuration. NixOS refuses the commands that distribute it, here and below.
 pub fn sync_config() -> &'static str {
@@ -43,8 +41,16 @@ pub fn add_voters() -> &'static str {
     }
 }
 
-pub fn run_doctor(node: &str) -> String {
-    format!("on {node}, run `hotspare doctor`")
+pub fn run(node: &str, command: &str) -> Action {
+    let kind = ActionKind::Run {
+        node: node.into(),
+        command: command.into(),
+    };
+    kind.with_text(format!("on {node}, run `{command}`"))
+}
+
+pub fn run_doctor(node: &str) -> Action {
+    run(node, "hotspare doctor")
 }
 
 fn check_power(nodes: &[String]) -> String {
@@ -52,18 +58,25 @@ fn check_power(nodes: &[String]) -> String {
 }
 
 /// Like [`check_power`], for voters that may include a quorum disk.
-fn check_voters(config: &Config, voters: &[String]) -> String {
+fn check_voters(config: &Config, voters: &[String]) -> Action {
     let (disks, nodes): (Vec<String>, Vec<String>) = voters
         .iter()
         .cloned()
         .partition(|name| config.quorum_disk(name).is_some());
     let for_disks = disks.iter().map(|disk| check_quorum_disk(disk));
-    (!nodes.is_empty())
+    let text = (!nodes.is_empty())
         .then(|| check_power(&nodes))
         .into_iter()
         .chain(for_disks)
         .collect::<Vec<_>>()
-        .join("; ")
+        .join("; ");
+    find(nodes.first(), text)
+}
+
+fn find(node: Option<&String>, text: impl Into<String>) -> Action {
+    node.cloned()
+        .map_or(ActionKind::Other, ActionKind::Find)
+        .with_text(text)
 }
 
 /// Returns the reasons and actions for voters that do not answer, starting with those that may be off.
@@ -71,7 +84,7 @@ pub fn missing_voters(
     config: &Config,
     state: &GroupState,
     voters: &[String],
-) -> Vec<(Explanation, String)> {
+) -> Vec<(Explanation, Action)> {
     // A candidate that does not report either gets one explanation for both.
     let absence = |name: &String| match state.candidate(name).filter(|it| it.condition.is_none()) {
         Some(candidate) => candidate.absence.as_ref(),
@@ -86,21 +99,26 @@ pub fn missing_voters(
             check_voters(config, &silent),
         ));
     }
-    pairs.extend(
-        voters
-            .iter()
-            .filter_map(absence)
-            .map(|it| (Explanation::Text(it.reason.clone()), it.action.clone())),
-    );
+    pairs.extend(voters.iter().filter_map(|name| {
+        let absence = absence(name)?;
+        Some((
+            absence.reason.clone().into(),
+            find(Some(name), &absence.action),
+        ))
+    }));
     pairs
 }
 
 /// Returns the action for candidates that do not report.
-pub fn find_candidates(state: &GroupState, names: &[String]) -> String {
-    let known = names
-        .iter()
-        .find_map(|name| state.candidate(name)?.absence.as_ref());
-    known.map_or_else(|| check_power(names), |absence| absence.action.clone())
+pub fn find_candidates(state: &GroupState, names: &[String]) -> Action {
+    let known = |name| {
+        Some(find(
+            Some(name),
+            &state.candidate(name)?.absence.as_ref()?.action,
+        ))
+    };
+    let known = names.iter().find_map(known);
+    known.unwrap_or_else(|| find(names.first(), check_power(names)))
 }
 
 /// Returns the command that shows why `what` has failed.
@@ -157,7 +175,7 @@ pub fn restore_lost_node(config: &Config) -> Option<String> {
 }
 
 /// Returns the actions that are most likely to make a node healthy.
-pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<String> {
+pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Action> {
     let name = &node.name;
     if node.condition.is_none() {
         let mut actions = vec![node.absence.as_ref().map_or_else(
@@ -174,7 +192,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
                 replace_node(name)
             ));
         }
-        return actions;
+        return actions.into_iter().map(Action::from).collect();
     }
 
     if node.has_subcause(Subcause::AddressConflict) {
@@ -186,29 +204,30 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             false => format!(
                 "power off {} now: a lost node must not run with its old disks",
                 lost.join(" and ")
-            ),
+            )
+            .into(),
         }];
     }
 
     let specific = node.faults().into_iter().find_map(|reason| {
         Some(match reason.cause {
-            Cause::Out => format!("on {name}, run `hotspare back`"),
+            Cause::Out => run(name, "hotspare back"),
             Cause::Full => {
-                format!("raise `room` on {name}, or move one of its groups to another node")
+                format!("raise `room` on {name}, or move one of its groups to another node").into()
             }
             Cause::Promised => "wait until the nodes agree on the pin, which needs every \
                 candidate and a majority of the voters"
                 .into(),
-            Cause::NoQuorum => format!("on {name}, run `hotspare status`"),
-            Cause::Unreachable => format!("reconnect {name} to the service network"),
+            Cause::NoQuorum => run(name, "hotspare status"),
+            Cause::Unreachable => format!("reconnect {name} to the service network").into(),
             Cause::ConfigDiffers => active::sync_advice().into(),
-            Cause::OlderService if active::is_generated() => format!("upgrade the service on {name}"),
+            Cause::OlderService if active::is_generated() => format!("upgrade the service on {name}").into(),
             Cause::OlderService => format!(
                 "upgrade the service on {name} (if the primary is lost and that is impossible: hotspare force \
                  --older-service {} --reason TEXT)",
                 group.name
-            ),
-            Cause::Unhealthy => format!("on {name}, run `hotspare health`"),
+            ).into(),
+            Cause::Unhealthy => run(name, "hotspare health"),
             Cause::LinkQuality => {
                 "check the cable, switch port and interface errors (ip -s link)".into()
             }
@@ -224,14 +243,16 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
                 format!(
                     "on {name}, run {}",
                     commands.collect::<Vec<_>>().join(" and ")
-                )
+                ).into()
             }
             Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
             Cause::StartBlocked if reason.details.command.is_none() => {
-                run_doctor(name) + ", and check `systemctl list-jobs`"
+                let mut action = run_doctor(name);
+action.text += ", and check `systemctl list-jobs`";
+action
             }
             Cause::ClonedMachine => "power off the cloned machine".into(),
-            _ => format!("on {name}, run `{}`", reason.details.command?),
+            _ => run(name, &reason.details.command?),
         })
     });
 
@@ -256,9 +277,10 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             log_command(&failed.what)
         )
     });
-    [log.or(specific).unwrap_or_else(|| run_doctor(name))]
+    let first = log.map(Action::from).or(specific);
+    [first.unwrap_or_else(|| run_doctor(name))]
         .into_iter()
-        .chain(rebuild)
+        .chain(rebuild.map(Action::from))
         .collect()
 }
 

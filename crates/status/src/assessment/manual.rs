@@ -1,6 +1,7 @@
 //! Explains the groups that fail over only when an operator takes over: those of a manual pair, and pinned ones.
 
 use super::advice;
+use crate::action::ActionKind;
 use crate::group::{CandidateState, GroupState};
 use crate::select;
 use crate::snapshot::Snapshot;
@@ -28,7 +29,7 @@ pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> 
             state.runs_on()
         )
         .explain(advice::missing_voters(config, state, &missing))
-        .advise(["start the other voters, which ends the pin".into()]);
+        .advise(["start the other voters, which ends the pin"]);
     }
     finding!(
         Paused,
@@ -36,7 +37,7 @@ pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> 
         state.runs_on()
     )
     .explain(advice::missing_voters(config, state, &missing))
-    .advise(["hotspare resume".into()])
+    .advise(["hotspare resume"])
 }
 
 /// Adds the takeover to the advice for an outage, if this node waits for one that it does not hear.
@@ -112,11 +113,12 @@ pub fn advise_takeover(
         // Neither a resume nor a switchover helps while it is missing.
         finding
             .actions
-            .retain(|action| !action.starts_with(advice::RESUME) && !action.starts_with(&check));
+            .retain(|action| action.kind != ActionKind::Resume && action.kind != check.kind);
         let action = format!(
-            "{check}; if it has failed, power it off and run `hotspare force --takeover-from {name}`{loss}"
+            "{}; if it has failed, power it off and run `hotspare force --takeover-from {name}`{loss}",
+            check.text
         );
-        finding.actions.insert(0, action);
+        finding.actions.insert(0, action.into());
     }
     finding
 }

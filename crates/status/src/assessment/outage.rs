@@ -1,6 +1,7 @@
 //! Explains why a group has no primary, and how to recover both with and without the missing machines.
 
 use super::{advice, are};
+use crate::action::{Action, ActionKind};
 use crate::failure;
 use crate::group::{CandidateState, GroupState, QuorumLoss, is_unheard_holder};
 use crate::select;
@@ -30,7 +31,7 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Di
         let action = "copy the configuration from a working node, then run `hotspare apply`";
         return finding
             .because([hotspare_ipc::OTHER_VOTERS.to_owned()])
-            .advise([action.into()]);
+            .advise([action]);
     }
 
     let mut silent = select(&config.voters, |voter| !reachable.contains(voter));
@@ -66,8 +67,11 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Di
         .iter()
         .all(|name| config.quorum_disk(name).is_none() && !state.absent_voters.contains_key(name))
     {
-        actions[0] += ", and run `hotspare status` there";
+        actions[0].text += ", and run `hotspare status` there";
     }
+    let finding = finding.advise(actions);
+
+    let mut actions = Vec::new();
     if config.forced.is_some() {
         actions.push(format!(
             "if a running node has missed an override, {}",
@@ -295,13 +299,11 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
     let Some(reachable) = state.reporting().next() else {
         return finding!(NoPrimary, "{name} has no reachable candidate{since}")
             .because(problems)
-            .advise([
-                advice::find_candidates(state, &state.group.candidates),
-                format!(
-                    "if every candidate is gone for good, {REBUILD} and restore a backup; \
+            .advise([advice::find_candidates(state, &state.group.candidates)])
+            .advise([format!(
+                "if every candidate is gone for good, {REBUILD} and restore a backup; \
                      later writes are lost"
-                ),
-            ]);
+            )]);
     };
 
     let text = format!("{name} is not running{since}");
@@ -324,8 +326,9 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Diagnosis {
     }
 
     let action = match state.candidates.iter().any(|node| node.paused) {
-        true => replica_choice(snapshot)
-            .or_else(|| Some(format!("{} or `{switchover}`", advice::RESUME))),
+        true => replica_choice(snapshot).map(Action::from).or_else(|| {
+            Some(ActionKind::Resume.with_text(format!("run `hotspare resume` or `{switchover}`")))
+        }),
         false => {
             let in_sync = state
                 .reporting()
@@ -390,7 +393,7 @@ fn has_recorded_set(snapshot: &Snapshot, state: &GroupState) -> bool {
 }
 
 /// Returns the ways to recover if no in-sync replica is usable, and nothing otherwise.
-fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
+fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<Action> {
     let group = state.group;
     let (in_sync, outdated): (Vec<_>, Vec<_>) = state
         .reporting()
@@ -417,31 +420,41 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
                 node.name
             )
         });
-        return bring_back.into_iter().chain(ask).collect();
+        return bring_back
+            .into_iter()
+            .chain(ask)
+            .map(Action::from)
+            .collect();
     }
 
     let force = force_commands(snapshot, group);
     let missing = missing.iter().filter(|name| state.copies.contains(name));
-    let mut actions: Vec<String> = missing
-        .map(|name| format!("bring {name} back with its disk, which loses nothing"))
+    let mut actions: Vec<Action> = missing
+        .map(|name| format!("bring {name} back with its disk, which loses nothing").into())
         .collect();
     actions.extend(in_sync.iter().map(|node| advice::run_doctor(&node.name)));
     for CandidateState { name, .. } in in_sync {
-        actions.push(format!(
-            "if the data on {name} was replaced by a copy and no better replica \
+        actions.push(
+            format!(
+                "if the data on {name} was replaced by a copy and no better replica \
              can return: on {name}, {force}; writes newer than that copy are lost"
-        ));
+            )
+            .into(),
+        );
     }
 
     let all_outdated = select(&group.candidates, |name| !state.copies.contains(name));
     if all_outdated.len() > 1 {
         let names = all_outdated.join(" and ");
         let how = compare_replicas(group, &all_outdated);
-        actions.push(format!(
-            "if that data is gone for good, find which of {names} has the newest \
+        actions.push(
+            format!(
+                "if that data is gone for good, find which of {names} has the newest \
              data ({how}), and only there {force}; the writes that it lacks are \
              lost, so back up the other replicas first"
-        ));
+            )
+            .into(),
+        );
     } else if let Some(CandidateState { name, .. }) = outdated.first() {
         let local = snapshot.details.volumes.iter().find(|status| {
             *name == snapshot.me && group.volumes.iter().any(|it| it.name == status.volume)
@@ -450,10 +463,13 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
             Some(seconds) => format!("last contact with a primary: {} ago", span(seconds * 1000)),
             None => "for the time, see `hotspare events`".into(),
         };
-        actions.push(format!(
-            "if that data is gone for good: on {name}, {force}; all writes that \
+        actions.push(
+            format!(
+                "if that data is gone for good: on {name}, {force}; all writes that \
              have not reached {name} are lost ({age})"
-        ));
+            )
+            .into(),
+        );
     }
     actions
 }

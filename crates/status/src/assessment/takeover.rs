@@ -1,6 +1,7 @@
 //! Turns the forecast for the death of a group's primary into findings.
 
 use super::advice;
+use crate::action::Action;
 use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
 use crate::select;
@@ -66,9 +67,11 @@ fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> 
             advice::restore_lost_node(config),
             local_data::holder(state.group),
         ) {
-            (Some(action), _) => vec![action],
-            (None, Some(node)) => local_data::advice(state.group, node).to_vec(),
-            (None, None) => vec![advice::add_candidate(&state.group.name)],
+            (Some(action), _) => vec![action.into()],
+            (None, Some(node)) => local_data::advice(state.group, node)
+                .map(Action::from)
+                .into(),
+            (None, None) => vec![advice::add_candidate(&state.group.name).into()],
         },
     };
     finding!(
@@ -127,8 +130,7 @@ pub fn explain(
             )])
             .advise([
                 "wait for two outage budgets; if this persists, check `hotspare \
-                 events` on the candidates"
-                    .into(),
+                 events` on the candidates",
             ]),
         Obstacle::Voters(voters) | Obstacle::SlowVoters(voters) => {
             let problems = voters.iter().map(|voter| {
@@ -197,7 +199,7 @@ fn vote_problem(
     standby: &CandidateState,
     voter: &String,
     writers: u32,
-) -> (Explanation, String) {
+) -> (Explanation, Action) {
     let name = &standby.name;
     let timetable = &state.group.timetable;
     let is_disk = config.quorum_disk(voter).is_some();
@@ -243,7 +245,7 @@ fn vote_problem(
             format!(
                 "wait {} for earlier leases to expire; if this persists: {}",
                 span((timetable.quarantine() + timetable.hello_every()).as_millis() as u64),
-                advice::run_doctor(voter)
+                advice::run_doctor(voter).text
             ),
         ),
         VoteEvidence::WriteFailed { errno } => {
@@ -278,7 +280,7 @@ fn vote_problem(
             check_disk,
         ),
     };
-    (reason.into(), action)
+    (reason.into(), action.into())
 }
 
 /// Warns of votes that are unusable although the next failover does not need them.

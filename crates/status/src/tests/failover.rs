@@ -204,7 +204,11 @@ fn a_read_only_voter_that_missed_a_switchover_is_not_taken_for_a_rebooted_one() 
         .map(|fault| fault.cause)
         .collect();
     assert_eq!(causes, [DiagnosisKind::NoMajority]);
-    assert!(verdict.groups[0].actions()[0].starts_with("check the disk"));
+    assert!(
+        verdict.groups[0].actions()[0]
+            .text
+            .starts_with("check the disk")
+    );
 }
 
 #[test]
@@ -326,7 +330,7 @@ fn a_group_with_local_data_is_advised_to_replicate_it() {
             .iter()
             .find(|finding| finding.cause == DiagnosisKind::NoStandby)
             .unwrap();
-        let actions = finding.actions.join("\n");
+        let actions = crate::action::join(&finding.actions, "\n");
         assert_eq!(
             actions.contains("hotspare volume add"),
             removed_data.is_some(),

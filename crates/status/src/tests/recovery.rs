@@ -154,7 +154,7 @@ fn a_replica_is_chosen_before_the_pause_of_an_override_ends() {
                 .iter()
                 .find(|finding| finding.cause == cause)
                 .unwrap();
-            let actions = finding.actions.join("\n");
+            let actions = crate::action::join(&finding.actions, "\n");
             assert_eq!(
                 actions.contains("hotspare resume"),
                 !is_undecided,

@@ -518,7 +518,7 @@ fn all_renderers_agree_on_every_finding() {
         let verbose = screen::render_faults(&verdict, false);
         assert!(
             verbose.is_empty() == (status == 0)
-                && group.actions().iter().all(|it| verbose.contains(it)),
+                && group.actions().iter().all(|it| verbose.contains(&it.text)),
             "{text}"
         );
         assert!(

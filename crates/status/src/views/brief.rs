@@ -16,7 +16,7 @@ pub fn causes(assessment: &Assessment) -> Vec<String> {
     let command = assessment
         .actions()
         .first()
-        .and_then(|action| action.split('`').nth(1));
+        .and_then(|action| action.text.split('`').nth(1));
     let command = command.unwrap_or_default();
     let shorten = |reason: &str| {
         reason

@@ -46,7 +46,7 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
         "word": assessment.word(),
         "what": assessment.headline(),
         "why": assessment.reasons(),
-        "next": (!assessment.actions().is_empty()).then(|| assessment.actions().join("; or, ")),
+        "next": (!assessment.actions().is_empty()).then(|| crate::action::join(assessment.actions(), "; or, ")),
         "findings": assessment.findings,
         "successors": assessment.successors,
         "nodes": config.nodes.iter().map(node).collect::<Vec<_>>(),

@@ -104,7 +104,7 @@ fn lines(
             .actions()
             .iter()
             .take(actions)
-            .map(|next| format!("  action: {next}\n")),
+            .map(|next| format!("  action: {}\n", next.text)),
     );
     text
 }
