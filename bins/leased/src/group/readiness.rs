@@ -118,11 +118,11 @@ impl Readiness {
     }
 
     /// Describes a replica unit that systemd does not report as active.
-    /// `hotspare force` matches on the prefix.
     pub fn inactive_replica(&self, group: &Group) -> Option<Reason> {
         let unit = &group.replica.as_ref()?.unit;
         self.missing.inactive.contains(unit).then(|| {
             not_standby(format!("{unit} is not running"))
+                .with_unit(unit)
                 .with_command(format!("systemctl status {unit}"))
         })
     }

@@ -274,9 +274,9 @@ pub fn check_promotion(
         );
     }
 
-    // A stopped replica unit has the cause of any other missing prerequisite, so only the text tells them apart.
+    // A stopped replica unit has the cause of any other missing prerequisite, so only the unit tells them apart.
     let is_unusable = |reason: &Reason| match reason.cause {
-        Cause::NotStandby => reason.text.starts_with(&format!("{name} is not running")),
+        Cause::NotStandby => reason.details.unit.as_deref() == Some(name),
         cause => cause == Cause::Replica,
     };
     for node in group

@@ -233,6 +233,15 @@ fn promote(seen: &mut Observation, reasons: Option<Vec<Reason>>) -> Result<(), F
 }
 
 #[test]
+fn a_stopped_replica_unit_is_known_by_its_name() {
+    for (unit, outcome) in [("db.service", "accepted"), ("web.service", "not eligible")] {
+        let (_, mut seen) = observe(THREE, "alpha beta");
+        let reason = Reason::new(Cause::NotStandby, "it has stopped").with_unit(unit);
+        expect(promote(&mut seen, Some(vec![reason])), outcome);
+    }
+}
+
+#[test]
 fn a_usable_in_sync_replica_is_not_discarded() {
     for (answering, reason, outcome) in [
         (
@@ -249,11 +258,6 @@ fn a_usable_in_sync_replica_is_not_discarded() {
         (
             "alpha beta",
             Some((Cause::Replica, "its replica is unusable")),
-            "accepted",
-        ),
-        (
-            "alpha beta",
-            Some((Cause::NotStandby, "db.service is not running")),
             "accepted",
         ),
         (
