@@ -169,8 +169,8 @@ pub fn retire(unit: &KeepalivedUnit) -> Result {
     }
     if hotspare_bus::unit::is_active(name) {
         // A child would otherwise notice the death of its parent, and remove the addresses.
-        systemctl::run("kill --signal=STOP", name)?;
-        let _ = systemctl::run("kill --signal=KILL", name);
+        jobs::kill(name, nix::libc::SIGSTOP)?;
+        let _ = jobs::kill(name, nix::libc::SIGKILL);
     }
     Job::Stop.run(&[name])?;
     let _ = jobs::reset_failed(name);

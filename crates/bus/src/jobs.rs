@@ -107,6 +107,11 @@ pub fn signal(unit: &str, signal: i32) -> Result {
     with_manager(|systemd| call(systemd, "KillUnit", &(unit, "main", signal)))
 }
 
+/// Sends `signal` to all processes of `unit`.
+pub fn kill(unit: &str, signal: i32) -> Result {
+    with_manager(|systemd| call(systemd, "KillUnit", &(unit, "all", signal)))
+}
+
 pub fn reset_failed(unit: &str) -> Result {
     with_manager(|systemd| call(systemd, "ResetFailedUnit", &unit::full_name(unit)))
 }

@@ -1,20 +1,19 @@
 //! Executes drill requests on a node. The primary injects the fault, and another node runs the test client.
 
 use super::{client, inject};
-use hotspare_bus::Unit;
+use hotspare_bus::{Unit, jobs};
 use hotspare_cluster::switchover;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::cgroup;
 use hotspare_daemon::say;
 use hotspare_node::node;
+use hotspare_os::files;
 use hotspare_os::prelude::*;
 use hotspare_os::process::output;
-use hotspare_os::{files, systemctl};
 use hotspare_protocol::{DrillAction, NodeReply};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::Read;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -81,7 +80,7 @@ pub fn execute(act: DrillAction) -> Result<NodeReply> {
             }
         }
         DrillAction::Daemon => ensure!(
-            systemctl::run("kill --signal=KILL", "hotspare-leased.service").is_ok(),
+            jobs::kill("hotspare-leased.service", nix::libc::SIGKILL).is_ok(),
             No,
             "cannot kill hotspare-leased.service",
             help = "Check: systemctl status hotspare-leased"
@@ -150,19 +149,10 @@ fn port(units: &[String]) -> Option<u16> {
         .iter()
         .filter_map(|unit| cgroup::unit_directory(unit.get("ControlGroup")));
     let processes: BTreeSet<String> = directories
-        .flat_map(|directory| processes(&directory))
+        .flat_map(|directory| cgroup::processes(&directory))
+        .map(|pid| pid.to_string())
         .collect();
     lowest_public_port(&output("ss", &["-Htlnp"])?, &processes)
-}
-
-/// Returns the PIDs in a control group and its descendants.
-fn processes(directory: &Path) -> Vec<String> {
-    let own = files::read_or_empty(directory.join("cgroup.procs"));
-    let below = files::list(directory).filter(|path| path.is_dir());
-    own.lines()
-        .map(str::to_owned)
-        .chain(below.flat_map(|path| processes(&path)))
-        .collect()
 }
 
 fn lowest_public_port(printed: &str, processes: &BTreeSet<String>) -> Option<u16> {

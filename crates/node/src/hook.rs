@@ -1,19 +1,21 @@
 //! Runs the user's notification hook and passes it the event.
 
 use hotspare_bus::Unit;
+use hotspare_bus::jobs::{self, Job};
 use hotspare_config::Config;
 use hotspare_daemon::escape_controls;
 use hotspare_os::paths::NOTIFY_HOOK;
 use hotspare_os::paths::NOTIFY_RUNTIME;
 use hotspare_os::prelude::*;
-use hotspare_os::{atomic_file, files, is_root, systemctl};
+use hotspare_os::{atomic_file, files, is_root};
 use nix::unistd::User;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 /// Time limit for the hook, in seconds.
-const TIMEOUT_SECONDS: &str = "60";
+const TIMEOUT_SECONDS: u64 = 60;
 
 /// An event as passed to the hook.
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
@@ -106,7 +108,7 @@ impl Hook<'_> {
     /// Runs the hook and waits for it, so that events are delivered in order.
     pub fn run(self, notification: &Notification) -> Result<(), String> {
         let Hook::Unit(name) = self else {
-            return run_to_completion(NOTIFY_HOOK, &mut program(notification));
+            return run_to_completion(&mut program(notification));
         };
         let unit = format!("{name}.service");
         let file = self.state_directory().join("event.env");
@@ -114,13 +116,16 @@ impl Hook<'_> {
         files::write(file, notification.file(), 0o644)?;
 
         // A node failure raises one event per group, and systemd allows only five starts in ten seconds.
-        let _ = systemctl::run("reset-failed", &unit);
-        // `start` would merely join a run that is still hanging from the previous event.
-        let restart = systemctl::command("restart", &[&unit]);
-        run_to_completion(
-            &unit,
-            cmd!("timeout", TIMEOUT_SECONDS, restart.get_program()).args(restart.get_args()),
-        )
+        let _ = jobs::reset_failed(&unit);
+        // A start would merely join a run that is still hanging from the previous event.
+        let (sender, result) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(Job::Restart.run(&[unit])));
+        match result.recv_timeout(Duration::from_secs(TIMEOUT_SECONDS)) {
+            Ok(result) => Ok(result?),
+            Err(_) => Err(format!(
+                "{name}.service timed out after {TIMEOUT_SECONDS} s"
+            )),
+        }
     }
 }
 
@@ -137,27 +142,27 @@ pub fn run_unprivileged(notification: &Notification) -> Result<(), String> {
             .env("HOME", user.dir)
             .current_dir("/");
     }
-    run_to_completion(NOTIFY_HOOK, &mut program)
+    run_to_completion(&mut program)
 }
 
 fn program(notification: &Notification) -> Command {
     let mut program = Command::new("timeout");
     program
-        .args([TIMEOUT_SECONDS, NOTIFY_HOOK])
+        .args([&TIMEOUT_SECONDS.to_string(), NOTIFY_HOOK])
         .envs(notification.variables());
     program
 }
 
-fn run_to_completion(what: &str, command: &mut Command) -> Result<(), String> {
+fn run_to_completion(command: &mut Command) -> Result<(), String> {
     match command
         .status()
-        .map_err(|error| format!("cannot run {what}: {error}"))?
+        .map_err(|error| format!("cannot run {NOTIFY_HOOK}: {error}"))?
     {
         status if status.success() => Ok(()),
         status if status.code() == Some(124) => {
-            Err(format!("{what} timed out after {TIMEOUT_SECONDS} s"))
+            Err(format!("{NOTIFY_HOOK} timed out after {TIMEOUT_SECONDS} s"))
         }
-        status => Err(format!("{what} failed with {status}")),
+        status => Err(format!("{NOTIFY_HOOK} failed with {status}")),
     }
 }
 
