@@ -1,4 +1,5 @@
 use clap::Parser;
+use hotspare_config::parse_interval;
 use std::time::Duration;
 
 /// Monitor configuration drift and unreplicated data.
@@ -17,10 +18,4 @@ pub struct Args {
     /// Run the installer's job on standard input.
     #[arg(long, hide = true, requires = "install")]
     pub job: bool,
-}
-
-fn parse_interval(text: &str) -> Result<Duration, &'static str> {
-    hotspare_config::parse_duration(text)
-        .filter(|span| !span.is_zero())
-        .ok_or("expected a number and a unit, for example 10s")
 }

@@ -50,7 +50,7 @@ use hotspare_os::{files, paths, wait};
 use lease_client::LeaseClient;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::signal::Signal;
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signalfd::SignalFd;
 use slice::Slice;
 use std::fs;
 use std::process::ExitCode;
@@ -279,10 +279,7 @@ fn lock_memory() {
 }
 
 fn signals() -> Result<SignalFd> {
-    let set = Signal::SIGTERM | Signal::SIGINT | guard::RELOAD;
-    set.thread_block()
-        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
-        .context(Exit::OsErr, "cannot handle signals")
+    hotspare_os::process::receive_signals(Signal::SIGTERM | Signal::SIGINT | guard::RELOAD)
 }
 
 /// Attaches to the lease client, which first acquires the lease if an operator started the gate. Returns `None` if

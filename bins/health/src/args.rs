@@ -1,4 +1,5 @@
 use clap::Parser;
+use hotspare_config::parse_interval;
 use std::time::Duration;
 
 /// Monitor the health of this node.
@@ -11,10 +12,4 @@ pub struct Args {
     /// Time between two rounds of checks.
     #[arg(long, value_name = "SPAN", value_parser = parse_interval)]
     pub every: Duration,
-}
-
-fn parse_interval(text: &str) -> Result<Duration, &'static str> {
-    hotspare_config::parse_duration(text)
-        .filter(|span| !span.is_zero())
-        .ok_or("expected a number and a unit, for example 10s")
 }

@@ -16,7 +16,7 @@ use hotspare_os::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signalfd::SignalFd;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getpgrp, getppid, setpgid};
 use std::io::ErrorKind;
@@ -200,10 +200,9 @@ fn number(text: &str) -> Result<u64> {
 }
 
 fn signals() -> Result<SignalFd> {
-    let set = Signal::SIGTERM | Signal::SIGINT | Signal::SIGHUP | Signal::SIGCHLD;
-    set.thread_block()
-        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
-        .context(Exit::OsErr, "cannot handle signals")
+    hotspare_os::process::receive_signals(
+        Signal::SIGTERM | Signal::SIGINT | Signal::SIGHUP | Signal::SIGCHLD,
+    )
 }
 
 /// Requests the lease until it is granted or `timeout` expires, reconnecting if the daemon restarts.

@@ -1,4 +1,5 @@
 use clap::Parser;
+use hotspare_config::parse_interval;
 use hotspare_prober::check::Kind;
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use std::time::Duration;
 #[command(name = "hotspare-probe", version)]
 pub struct Args {
     /// Time between the starts of two checks.
-    #[arg(long, value_name = "SPAN", default_value = "2s", value_parser = parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = "2s", value_parser = parse_interval)]
     pub interval: Duration,
     /// Time after which a check counts as failed.
-    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = parse_interval)]
     pub timeout: Duration,
     /// Consecutive successes required to become healthy.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -36,9 +37,4 @@ pub struct Args {
     pub once: bool,
     #[command(subcommand)]
     pub kind: Kind,
-}
-
-fn parse_duration(text: &str) -> Result<Duration, String> {
-    let span = hotspare_config::parse_duration(text).filter(|span| !span.is_zero());
-    span.ok_or_else(|| "expected a number and a unit, for example 500ms, 2s or 1min".into())
 }

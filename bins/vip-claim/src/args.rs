@@ -1,5 +1,6 @@
 use clap::Parser;
 use hotspare_address::{InterfaceAddress, Route};
+use hotspare_config::parse_interval;
 use ipnetwork::IpNetwork;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -48,10 +49,10 @@ pub struct Args {
     #[arg(long)]
     pub once: bool,
     /// Time between two successful runs of the attach program.
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = parse_duration, requires = "attach")]
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = parse_interval, requires = "attach")]
     pub interval: Duration,
     /// Time after which the attach program is killed.
-    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_duration, requires = "attach")]
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_interval, requires = "attach")]
     pub timeout: Duration,
     /// Instead of adding the address, run a program that makes the network deliver it to this node. The program is
     /// retried until it succeeds, and then repeated. It needs no address. This option must come last.
@@ -122,9 +123,4 @@ fn parse_net(text: &str) -> Result<IpNetwork, String> {
         return Err(format!("the prefix length is missing; expected {help}"));
     }
     text.parse().map_err(|_| format!("expected {help}"))
-}
-
-fn parse_duration(text: &str) -> Result<Duration, String> {
-    let span = hotspare_config::parse_duration(text).filter(|span| !span.is_zero());
-    span.ok_or_else(|| "expected a number and a unit, for example 500ms, 2s or 1min".into())
 }

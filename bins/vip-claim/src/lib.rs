@@ -22,7 +22,7 @@ use hotspare_daemon::{Priority, clock, message_id, notify, run};
 use hotspare_os::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signalfd::SignalFd;
 use permit::Permit;
 use report::ProblemReport;
 use std::net::IpAddr;
@@ -61,11 +61,7 @@ fn claim(args: &Args) -> Result<Exit> {
     SigSet::from(Signal::SIGHUP)
         .thread_unblock()
         .context(Exit::OsErr, "cannot handle signals")?;
-    let set = Signal::SIGTERM | Signal::SIGINT;
-    let signals = set
-        .thread_block()
-        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
-        .context(Exit::OsErr, "cannot handle signals")?;
+    let signals = hotspare_os::process::receive_signals(Signal::SIGTERM | Signal::SIGINT)?;
 
     let mut context = ClaimContext {
         netlink: Netlink::new().map_err(to_failure)?,

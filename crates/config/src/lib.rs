@@ -57,7 +57,7 @@ pub use own_units::is_own_unit;
 pub use pair::WITH_UNITS;
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
-pub use quantities::{parse_bytes, parse_duration};
+pub use quantities::{parse_bytes, parse_duration, parse_interval};
 pub use quorum_disks::QuorumDisk;
 pub use replica::{ADAPTERS, PAIR_ADAPTERS, Replica};
 pub use resources::MovedResource;

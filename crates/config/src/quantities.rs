@@ -10,6 +10,13 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     duration(text).ok()
 }
 
+/// Parses a duration on a command line, which must not be zero.
+pub fn parse_interval(text: &str) -> Result<Duration, &'static str> {
+    parse_duration(text)
+        .filter(|span| !span.is_zero())
+        .ok_or("expected a number and a unit, for example 500ms, 2s or 1min")
+}
+
 /// Parses a duration.
 ///
 /// Returns a suggested fix.

@@ -1,9 +1,8 @@
 //! Structured journal records. A hung journald must never stall a decision, so records pass through a bounded queue to
-//! a writer thread. Overflowing records are dropped and counted.
+//! a writer thread. Overflowing records are dropped.
 
 use std::fmt::Debug;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -33,7 +32,6 @@ enum WriterRequest {
 }
 
 static QUEUE: OnceLock<SyncSender<WriterRequest>> = OnceLock::new();
-static DROPPED: AtomicU64 = AtomicU64::new(0);
 static ORIGIN: OnceLock<Vec<(&str, String)>> = OnceLock::new();
 
 /// Sets up logging: the journal under systemd, standard error elsewhere. `HOTSPARE_LOG=debug` shows more.
@@ -129,11 +127,11 @@ fn write_out(record: &Record) {
             .fields
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_str()));
-        if libsystemd::logging::journal_send(record.priority, &record.message, origin.chain(fields))
-            .is_err()
-        {
-            DROPPED.fetch_add(1, Ordering::Relaxed);
-        }
+        let _ = libsystemd::logging::journal_send(
+            record.priority,
+            &record.message,
+            origin.chain(fields),
+        );
     } else {
         say_error!("{}", record.message);
     }
@@ -206,9 +204,7 @@ pub fn record(id: &str, priority: Priority, message: String, fields: &[(&str, St
 }
 
 fn enqueue(record: Record) {
-    if queue().try_send(WriterRequest::Write(record)).is_err() {
-        DROPPED.fetch_add(1, Ordering::Relaxed);
-    }
+    let _ = queue().try_send(WriterRequest::Write(record));
 }
 
 /// Waits briefly for queued records to be written. Called on exit, because the last record is often the most important.
@@ -223,12 +219,6 @@ pub fn flush() {
 /// Writes a record synchronously, for programs that are about to exit.
 pub fn record_now(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
     write_out(&build_record(id, priority, message, fields));
-}
-
-/// Returns the number of records that could not be delivered to journald.
-#[must_use]
-pub fn dropped() -> u64 {
-    DROPPED.load(Ordering::Relaxed)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Finds and runs external programs.
 
 use crate::{Context, Exit, Failure, Result, child};
+use nix::sys::signalfd::{SfdFlags, SigSet, SignalFd};
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -168,6 +169,13 @@ pub fn find_own(program: &str) -> Option<PathBuf> {
 
 pub fn current_exe() -> Result<PathBuf> {
     std::env::current_exe().context(Exit::OsErr, "cannot find this program")
+}
+
+/// Blocks the signals in `set` for this thread, and returns a non-blocking descriptor that receives them.
+pub fn receive_signals(set: SigSet) -> Result<SignalFd> {
+    set.thread_block()
+        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
+        .context(Exit::OsErr, "cannot handle signals")
 }
 
 pub fn is_root() -> bool {
