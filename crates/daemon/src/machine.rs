@@ -9,7 +9,6 @@ use hotspare_core::probation::PROBATION;
 use hotspare_os::{atomic_file, files};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -84,15 +83,9 @@ impl Fingerprint {
 }
 
 pub(crate) fn local_addresses() -> Values {
-    let addresses = nix::ifaddrs::getifaddrs()
-        .into_iter()
-        .flatten()
-        .filter_map(|interface| {
-            let address = interface.address?;
-            let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
-        });
-    addresses.map(|address| address.to_string()).collect()
+    hotspare_os::network::addresses()
+        .map(|it| it.ip.to_string())
+        .collect()
 }
 
 /// Lists the interfaces that belong to a physical or emulated device.

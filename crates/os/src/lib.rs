@@ -12,6 +12,7 @@ pub mod files;
 pub mod invocation;
 pub mod known_services;
 pub mod mounts;
+pub mod network;
 pub mod paths;
 pub mod process;
 pub mod procfs;

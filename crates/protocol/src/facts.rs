@@ -3,11 +3,10 @@
 use hotspare_core::joining::JoinStage;
 use hotspare_daemon::{clock, clusters, identity};
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
+use hotspare_os::network::{self, LocalAddress};
 use hotspare_os::prelude::*;
 use hotspare_wire::Release;
 use ipnetwork::IpNetwork;
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
-use nix::sys::socket::SockaddrStorage;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::Path;
@@ -121,12 +120,12 @@ fn knows_no_primary(voter: &ClusterStatus) -> bool {
 
 /// Lists the interfaces, each with an address at which other nodes can reach this host.
 pub fn local_networks() -> impl Iterator<Item = (String, IpNetwork)> {
-    getifaddrs().into_iter().flatten().filter_map(network)
+    network::addresses().filter_map(network)
 }
 
-fn network(item: InterfaceAddress) -> Option<(String, IpNetwork)> {
-    let address = ip(item.address?)?;
-    let mut net = IpNetwork::with_netmask(address, ip(item.netmask?)?).ok()?;
+fn network(item: LocalAddress) -> Option<(String, IpNetwork)> {
+    let address = item.ip;
+    let mut net = IpNetwork::with_netmask(address, item.netmask).ok()?;
     // DHCPv6 assigns /128 addresses from a /64 network.
     if net.prefix() == 128 {
         net = IpNetwork::new(address, 64).ok()?;
@@ -134,14 +133,7 @@ fn network(item: InterfaceAddress) -> Option<(String, IpNetwork)> {
 
     let is_local =
         address.is_loopback() || matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    (!is_local).then_some((item.interface_name, net))
-}
-
-fn ip(address: SockaddrStorage) -> Option<IpAddr> {
-    match address.as_sockaddr_in() {
-        Some(v4) => Some(v4.ip().into()),
-        None => Some(address.as_sockaddr_in6()?.ip().into()),
-    }
+    (!is_local).then_some((item.interface, net))
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! What this process knows about the nodes: their destinations, expected keys and open logins.
 
 use super::login::Login;
-use hotspare_checks::host::interfaces;
 use hotspare_config::Config;
 use hotspare_daemon::identity;
 use hotspare_node::{active, node};
@@ -130,5 +129,5 @@ pub fn is_local(name: &str) -> bool {
     identity::host_name().is_ok_and(|host| is_host_name_of(&host, name))
         || name
             .parse::<std::net::IpAddr>()
-            .is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
+            .is_ok_and(|address| hotspare_os::network::addresses().any(|own| own.ip == address))
 }
