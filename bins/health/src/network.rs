@@ -1,9 +1,8 @@
 //! Checks the carrier and error rate of the configured interfaces.
 
 use hotspare_address::Link;
-use hotspare_checks::health::NO_CARRIER;
 use hotspare_config::{Config, Node};
-use hotspare_ipc::health::Finding;
+use hotspare_ipc::health::{Code, Finding};
 use hotspare_os::files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,10 +19,9 @@ pub struct NetworkMonitor(BTreeMap<String, (u64, u64)>);
 impl NetworkMonitor {
     pub fn sample(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
         let mut found = Vec::new();
-        let links = hotspare_checks::host::interfaces()
-            .into_iter()
-            .filter(|(_, ip)| me.link_addresses().any(|link| link == *ip))
-            .map(|(name, _)| name);
+        let links = hotspare_os::network::addresses()
+            .filter(|it| me.link_addresses().any(|link| link == it.ip))
+            .map(|it| it.interface);
         let addresses = config
             .groups_of(&me.name)
             .flat_map(|group| &group.addresses);
@@ -37,7 +35,10 @@ impl NetworkMonitor {
             if Link::query(&name).is_ok_and(|link| !link.carrier) {
                 let next =
                     format!("check the cable and the switch port, or run `ip link set {name} up`");
-                found.push(Finding::warn(&name, NO_CARRIER, &next));
+                found.push(Finding {
+                    code: Code::NoCarrier,
+                    ..Finding::warn(&name, "the interface is down or has no carrier", &next)
+                });
             }
             if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
                 found.extend(

@@ -2,7 +2,7 @@
 
 use hotspare_config::Volume;
 use hotspare_daemon::shell_quote;
-use hotspare_ipc::health::{Finding, Grade};
+use hotspare_ipc::health::{Code, Finding, Grade};
 use hotspare_os::mounts::MountEntry;
 use nix::sys::statvfs::statvfs;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,7 +124,7 @@ fn evaluate(mount: &Mount, volume: Option<&Volume>) -> Option<Finding> {
         found.files().saturating_sub(found.files_free()),
     );
     let mut finding = fullness(place, space.into(), files)?;
-    finding.lacks_space = true;
+    finding.code = Code::LacksSpace;
     if let Some(volume) = volume {
         finding.next = growth_advice(volume, found.blocks().saturating_mul(found.fragment_size()));
     }

@@ -1,7 +1,7 @@
 //! Checks and installs a configuration on this node.
 
 use crate::firewall::Firewall;
-use hotspare_checks::{components, programs::broken_checks, secrets};
+use hotspare_checks::{Finding, components, programs::broken_checks, secrets};
 use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
@@ -17,7 +17,7 @@ use hotspare_volume_steps::service;
 use std::path::Path;
 
 /// Lists the problems that `text` would have on this node.
-pub fn check(text: &str) -> Result<Vec<String>> {
+pub fn check(text: &str) -> Result<Vec<Finding>> {
     file::ensure_config_writable()?;
     let config = parse(text)?;
     let me = identity::this_node(&config, None)?;
@@ -29,7 +29,7 @@ pub fn check(text: &str) -> Result<Vec<String>> {
     // Those that the cluster already has do not block an unrelated change.
     let find = |config: &Config| {
         let secrets = config.groups.iter().flat_map(secrets::problems);
-        Vec::from_iter(secrets.chain(broken_checks(config)))
+        Vec::from_iter(secrets.map(Finding::from).chain(broken_checks(config)))
     };
     let known = active::last_applied().as_ref().map(find);
     let known = known.unwrap_or_default();
@@ -39,16 +39,18 @@ pub fn check(text: &str) -> Result<Vec<String>> {
     // Where the processes of a new group already run shows whether the gate could stop them.
     let is_new = |name: &str| active::last_applied().is_none_or(|it| it.group(name).is_none());
     let new = config.groups_of(&me.name).filter(|it| is_new(&it.name));
-    checks.extend(new.filter_map(hotspare_checks::containers::find_escape));
+    let escapes = new.filter_map(hotspare_checks::containers::find_escape);
+    checks.extend(
+        escapes
+            .chain(components::missing(&config))
+            .map(Finding::from),
+    );
 
-    let lines = [
-        checks,
-        components::missing(&config),
-        hotspare_checks::notes(&config),
-        hotspare_checks::network_errors(&config),
-        machine::run(machine::PUSH, active::last_applied().as_ref(), &config),
-    ];
-    Ok(lines.concat())
+    checks.extend(hotspare_checks::notes(&config));
+    checks.extend(hotspare_checks::network_errors(&config));
+    let changes = machine::run(machine::PUSH, active::last_applied().as_ref(), &config);
+    checks.extend(changes.into_iter().map(Finding::from));
+    Ok(checks)
 }
 
 /// Fails if applying `text` would disrupt a group.

@@ -143,9 +143,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
             key::public(paths::SPARE_KEY)?.into()
         }
 
-        Check { text } => NodeReply::Problems {
-            lines: check(&text)?,
-        },
+        Check { text } => NodeReply::problems(check(&text)?),
         Predict { text } => predict(&text).map(done)?,
         Predecessor => NodeReply::json(&predecessor::inspect()?),
         Application { units, copies } => {

@@ -56,9 +56,10 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
             )?)));
         }
         NodeRequest::Check { text } => {
-            return Ok(NodeReply::Problems {
-                lines: hotspare_checks::network_errors(&validate(file, &text)?),
-            });
+            let config = validate(file, &text)?;
+            return Ok(NodeReply::problems(hotspare_checks::network_errors(
+                &config,
+            )));
         }
         // The journal does not tell the groups of different clusters apart.
         NodeRequest::PrimaryGroups | NodeRequest::Journal { .. } => {

@@ -1,7 +1,7 @@
 //! Reads and formats the findings that `hotspare-health` publishes.
 
 use hotspare_address::Link;
-use hotspare_ipc::health::{Finding, Grade, STALE_AFTER, read};
+use hotspare_ipc::health::{Code, Finding, Grade, STALE_AFTER, read};
 use hotspare_os::fail;
 use hotspare_os::paths::FINDINGS_FILE;
 use hotspare_os::{files, prelude::*};
@@ -9,12 +9,9 @@ use hotspare_ui::color::Paint;
 use std::path::Path;
 use std::time::Duration;
 
-/// Identifies a finding in the monitor's file, which has no field for the cause.
-pub const NO_CARRIER: &str = "the interface is down or has no carrier";
-
 /// Returns whether `finding` is about an interface whose carrier is back. The monitor keeps it for another minute.
 pub fn has_recovered(finding: &Finding) -> bool {
-    finding.text == NO_CARRIER && Link::query(&finding.what).is_ok_and(|link| link.carrier)
+    finding.code == Code::NoCarrier && Link::query(&finding.what).is_ok_and(|link| link.carrier)
 }
 
 /// Returns the time since a file was written.

@@ -69,17 +69,13 @@ pub fn selinux(enforce: &Path, report: &mut Report) {
     }
 }
 
-/// Reports missing programs, without which some checks are skipped.
+/// Reports a missing program, without which a check is skipped.
 pub fn tools(report: &mut Report) {
-    for program in ["ip", "ss"] {
-        if process::find(program).is_none() {
-            report.warn(
-                "tools",
-                format!(
-                    "{program} is not in PATH, so some network checks are skipped: install iproute2"
-                ),
-            );
-        }
+    if process::find("ss").is_none() {
+        report.warn(
+            "tools",
+            "ss is not in PATH, so some network checks are skipped: install iproute2",
+        );
     }
 }
 
@@ -92,9 +88,7 @@ pub fn key(config: &Config, me: &Node, report: &mut Report) {
 
 /// Checks the permissions of the configuration, keys, hooks and programs.
 pub fn files(config: &Config, me: &Node, report: &mut Report) {
-    for problem in super::programs::broken_checks(config) {
-        report.warn("check", problem);
-    }
+    report.0.extend(super::programs::broken_checks(config));
     let keepalived = hotspare_os::files::read_or_empty("/etc/keepalived/keepalived.conf");
     for address in config.groups.iter().flat_map(|group| &group.addresses) {
         let ip = address.net.ip().to_string();
@@ -141,34 +135,12 @@ pub fn files(config: &Config, me: &Node, report: &mut Report) {
     }
 }
 
-/// Returns the MTU of an interface. It avoids /sys, which in a container may show another network namespace.
-pub fn mtu(interface: &str) -> Option<u32> {
-    let shown = output("ip", &["-o", "link", "show", "dev", interface])?;
-    shown.split(" mtu ").nth(1)?.split(' ').next()?.parse().ok()
-}
-
-/// Interfaces and their addresses.
-pub fn interfaces() -> Vec<(String, std::net::IpAddr)> {
-    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let address = |item: nix::ifaddrs::InterfaceAddress| {
-        let storage = item.address?;
-        let ip = match (storage.as_sockaddr_in(), storage.as_sockaddr_in6()) {
-            (Some(v4), _) => v4.ip().into(),
-            (None, Some(v6)) => v6.ip().into(),
-            (None, None) => return None,
-        };
-        Some((item.interface_name, ip))
-    };
-    all.filter_map(address).collect()
-}
-
 /// Returns the local interface that has the address of `link`. This may wait for DNS.
 pub fn interface_of(link: &Link) -> Option<String> {
     let addresses = resolver::lookup(link).ok()?;
-    interfaces()
-        .into_iter()
-        .find(|(_, ip)| addresses.contains(ip))
-        .map(|(interface, _)| interface)
+    hotspare_os::network::addresses()
+        .find(|it| addresses.contains(&it.ip))
+        .map(|it| it.interface)
 }
 
 pub fn links(config: &Config, me: &Node, report: &mut Report) {
@@ -205,7 +177,7 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             continue;
         };
 
-        match mtu(interface) {
+        match hotspare_address::mtu(interface) {
             Some(mtu) if mtu < MTU_MIN => {
                 report.bad(
                     "link",

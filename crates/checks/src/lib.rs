@@ -31,10 +31,9 @@ use hotspare_units::membership::{self, Members, MembersByGroup};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{former, mounts};
 use properties::LoadedUnits;
-use std::collections::BTreeSet;
 use std::path::Path;
 
-pub use hotspare_ipc::health::{Finding, Grade};
+pub use hotspare_ipc::health::{Code, Finding, Grade};
 
 /// Collects the findings of `doctor`, whose text includes the fix.
 #[derive(Default)]
@@ -47,6 +46,19 @@ impl Report {
             .filter(|finding| finding.grade == grade)
             .map(|finding| finding.text.clone())
             .collect()
+    }
+
+    fn problems(mut self) -> Vec<Finding> {
+        self.0.retain(|finding| finding.grade == Grade::Bad);
+        self.0
+    }
+
+    /// Runs `checks`, and makes `unit` the subject of what they find.
+    fn check_unit(&mut self, unit: &str, checks: impl FnOnce(&mut Report)) {
+        let mut own = Report::default();
+        checks(&mut own);
+        self.0
+            .extend(own.0.into_iter().map(|it| it.with_subject(unit)));
     }
 
     pub fn passed(&mut self, what: &str, text: impl Into<String>) {
@@ -63,22 +75,22 @@ impl Report {
 }
 
 /// Returns the problems of this node's configured units, to be shown when the configuration changes.
-pub fn notes(config: &Config) -> Vec<String> {
+pub fn notes(config: &Config) -> Vec<Finding> {
     let Ok(me) = identity::this_node(config, None) else {
         return Vec::new();
     };
     let mut report = Report::default();
     check_units(&config.groups_of(&me.name).collect::<Vec<_>>(), &mut report);
-    report.texts(Grade::Bad)
+    report.problems()
 }
 
 /// Returns the problems of this node's links and interfaces.
-pub fn network_errors(config: &Config) -> Vec<String> {
+pub fn network_errors(config: &Config) -> Vec<Finding> {
     let mut report = Report::default();
     if let Ok(me) = identity::this_node(config, None) {
         host::links(config, me, &mut report);
     }
-    report.texts(Grade::Bad)
+    report.problems()
 }
 
 /// Checks the listed units and the implicit members of `groups`.
@@ -211,19 +223,15 @@ pub fn shared_members(config: &Config, me: &str, group: &str, members: &Members)
 }
 
 /// Returns the problems that `doctor` would report for a planned group, as far as they show without the daemons.
-pub fn preview(config: &Config, me: &Node, group: &Group) -> BTreeSet<String> {
+pub fn preview(config: &Config, me: &Node, group: &Group) -> Vec<Finding> {
     let mut report = Report::default();
     check_host(config, me, &mut report);
     if group.candidates.contains(&me.name) {
         let loaded = check_units(&[group], &mut report);
         start::preview(config, me, group, &loaded, &mut report);
     }
-    report
-        .0
-        .into_iter()
-        .filter(|it| it.grade > Grade::Good)
-        .map(|it| it.describe())
-        .collect()
+    report.0.retain(|it| it.grade > Grade::Good);
+    report.0
 }
 
 /// Runs the checks of the host that need no installed configuration.

@@ -1,5 +1,7 @@
 //! Derives the programs that hotspare runs as root from the configuration. Write access to one gives root access.
 
+use crate::Finding;
+use hotspare_bus::Unit;
 use hotspare_config::{Config, FenceKind, Group, ProbeKind};
 use hotspare_os::{files, paths, process};
 use std::os::unix::fs::PermissionsExt;
@@ -48,7 +50,7 @@ fn is_code(path: &Path) -> bool {
 }
 
 /// Describes the checks that cannot work, as happens when they come from keepalived.
-pub fn broken_checks(config: &Config) -> Vec<String> {
+pub fn broken_checks(config: &Config) -> Vec<Finding> {
     let Ok(me) = hotspare_daemon::identity::this_node(config, None) else {
         return Vec::new();
     };
@@ -58,7 +60,11 @@ pub fn broken_checks(config: &Config) -> Vec<String> {
             if let ProbeKind::Exec(words) = &check.kind
                 && let Some(problem) = check_problem(group, words).or_else(|| missing_unit(words))
             {
-                found.push(format!("the check {:?} {problem}", words.join(" ")));
+                let text = format!("the check {:?} {problem}", words.join(" "));
+                found.push(Finding {
+                    subject: words.last().map(|it| it.as_str().into()),
+                    ..Finding::warn("check", text, "")
+                });
             }
         }
     }
@@ -69,11 +75,7 @@ fn missing_unit(words: &[String]) -> Option<&'static str> {
     let unit = words
         .last()
         .filter(|_| words.get(1).is_some_and(|it| it == "is-active"))?;
-    let state = process::output(
-        "systemctl",
-        &["show", "--value", "-p", "LoadState", "--", unit],
-    )?;
-    (state.trim() == "not-found")
+    (Unit::read(unit).ok()?.get("LoadState") == "not-found")
         .then_some("names a unit that is not installed; check its spelling")
 }
 

@@ -4,7 +4,6 @@ use hotspare_bus::Unit;
 use hotspare_bus::unit::ExecCommand;
 use hotspare_config::Group;
 use hotspare_os::process::{self};
-use hotspare_os::systemctl::split_list;
 use hotspare_units::hostname::original_command;
 use hotspare_units::membership::{PULLED_IN_BY, UnitGraph, has_other_users};
 use hotspare_units::unit_files::UnitFiles;
@@ -154,7 +153,11 @@ impl UnitGraph for LoadedUnits {
             "DefaultDependencies" | "RemainAfterExit" | "Transient" => {
                 vec![if unit.flag(property) { "yes" } else { "no" }.into()]
             }
-            "BusName" | "Type" => split_list(unit.get(property)).collect(),
+            "BusName" | "Type" => unit
+                .get(property)
+                .split_whitespace()
+                .map(String::from)
+                .collect(),
             _ => unit.value(property),
         }
     }

@@ -29,9 +29,6 @@ use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Begins the text of every finding.
-pub const CANNOT_START: &str = "cannot start on this node: ";
-
 /// Runs the start check and saves its findings for `hotspare health`. It needs root.
 pub fn check(config: &Config, me: &Node, report: &mut Report) {
     let groups: Vec<&Group> = config
@@ -49,9 +46,8 @@ pub fn preview(
     loaded: &LoadedUnits,
     report: &mut Report,
 ) {
-    for text in problems(config, me, group, loaded, report).texts() {
-        report.bad("start", text);
-    }
+    let problems = problems(config, me, group, loaded, report);
+    report.0.extend(problems.for_doctor(Grade::Bad));
 }
 
 /// Checks a group with the files that are installed now, and saves nothing.
@@ -152,21 +148,19 @@ fn check_groups(
             tests_configuration,
         };
         let problems = check.run(report);
-        let texts = problems.texts();
         let (grade, state) = if runs_here(name) {
             (Grade::Warn, "runs here")
         } else {
             (Grade::Bad, "could start here")
         };
-        if texts.is_empty() {
+        if problems.all().next().is_none() {
             report.passed("start", format!("{name} {state}"));
         }
-        for text in texts {
-            report.0.push(Finding::new(grade, "start", text, ""));
-        }
+        report.0.extend(problems.for_doctor(grade));
 
+        let saved = problems.into_saved(name);
         for file in start_check_files(name) {
-            if let Err(error) = save(&file, &problems.saved) {
+            if let Err(error) = save(&file, &saved) {
                 report.warn(
                     "start",
                     format!("cannot save the result in {}: {error}", file.display()),

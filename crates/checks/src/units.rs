@@ -15,10 +15,14 @@ const STOP_MAX: Duration = Duration::from_secs(90);
 
 pub fn check_listed(shown: &LoadedUnits, group: &Group, report: &mut Report) {
     for unit in group.units.iter().chain(&group.standby_units) {
-        check_unit(unit, &shown.get(unit), group, report);
+        report.check_unit(unit, |report| {
+            check_unit(unit, &shown.get(unit), group, report)
+        });
     }
-    if let Some(replica) = &group.replica {
-        check_replica(&replica.unit, &shown.get(&replica.unit), group, report);
+    if let Some(unit) = group.replica.as_ref().map(|it| &it.unit) {
+        report.check_unit(unit, |report| {
+            check_replica(unit, &shown.get(unit), group, report)
+        });
     }
 }
 

@@ -307,7 +307,7 @@ fn reload_all(config: &Config, running: Option<&NodeStatus>) -> Result {
     }
     hotspare_checks::notes(config)
         .iter()
-        .for_each(|note| say_error!("hotspare: {note}"));
+        .for_each(|note| say_error!("hotspare: {}", note.text));
     for line in removed_groups(config) {
         say!("pending: {line}");
     }

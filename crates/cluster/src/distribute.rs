@@ -3,6 +3,7 @@
 use super::network::PortTest;
 use super::readmission::lacks_vote;
 use crate::{ensure_no_problems, preflight_error};
+use hotspare_checks::Finding;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::local_data;
 use hotspare_daemon::print;
@@ -184,7 +185,7 @@ impl Rollout {
             problems.extend(
                 new_problems(self.hosts, name, &state.active, text)
                     .iter()
-                    .map(|line| format!("{name}: {line}")),
+                    .map(|it| format!("{name}: {}", it.text)),
             );
         }
         ensure_no_problems(&refusals)?;
@@ -427,7 +428,7 @@ fn uses_disk(hosts: &'static dyn Hosts, node: &str, disk: &str) -> bool {
 }
 
 /// Runs the checks of `hotspare setup` on a node. Problems that it already has do not block an unrelated change.
-fn new_problems(hosts: &'static dyn Hosts, name: &str, before: &str, after: &str) -> Vec<String> {
+fn new_problems(hosts: &'static dyn Hosts, name: &str, before: &str, after: &str) -> Vec<Finding> {
     let check = |text| problems_on(hosts, name, text);
     let mut problems = if before == after {
         Vec::new()
@@ -436,17 +437,17 @@ fn new_problems(hosts: &'static dyn Hosts, name: &str, before: &str, after: &str
     };
     if !problems.is_empty() && !before.is_empty() {
         let existing = check(before);
-        problems.retain(|line| !existing.contains(line));
+        problems.retain(|it| !existing.contains(it));
     }
     problems
 }
 
 /// Lists the problems that the configuration `text` would have on a node. A failed request is one of them.
-pub fn problems_on(hosts: &'static dyn Hosts, name: &str, text: &str) -> Vec<String> {
+pub fn problems_on(hosts: &'static dyn Hosts, name: &str, text: &str) -> Vec<Finding> {
     hosts
         .node(name)
         .check(text)
-        .unwrap_or_else(|error| vec![error.reason])
+        .unwrap_or_else(|error| vec![error.reason.into()])
 }
 
 fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {

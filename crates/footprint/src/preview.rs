@@ -27,7 +27,7 @@ pub fn gather(
     scope: &LocalScope,
 ) -> io::Result<Preview> {
     let mut preview = Preview {
-        warnings: hotspare_checks::preview(config, me, group),
+        findings: hotspare_checks::preview(config, me, group),
         ..Preview::default()
     };
     if !group.candidates.contains(&me.name) {

@@ -21,21 +21,39 @@ pub enum Grade {
     Bad,
 }
 
+/// The causes of a finding that a program acts on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Code {
+    /// A file system is short of space or inodes.
+    LacksSpace,
+    /// An interface is down or has no carrier.
+    NoCarrier,
+    /// The start check has failed.
+    CannotStart,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
 /// The result of one check by `doctor`, the health monitor or the start check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub grade: Grade,
-    /// The subject: a file system, disk, interface or check.
+    /// The label: a file system, disk, interface or check.
     pub what: String,
+    /// The explanation for people. Programs use the other fields.
     pub text: String,
     /// The suggested action.
     pub next: String,
     /// The affected group, if only one is affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// The subject is a file system that is short of space or inodes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_space: bool,
+    #[serde(default)]
+    pub code: Code,
+    /// The unit or program that has the problem.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<Box<str>>,
 }
 
 impl Finding {
@@ -45,8 +63,7 @@ impl Finding {
             what: what.into(),
             text: text.into(),
             next: next.into(),
-            group: None,
-            lacks_space: false,
+            ..Self::default()
         }
     }
 
@@ -58,7 +75,13 @@ impl Finding {
         Self::new(Grade::Bad, what, text, next)
     }
 
-    /// Replaces the subject.
+    #[must_use]
+    pub fn with_subject(mut self, subject: &str) -> Self {
+        self.subject = Some(subject.into());
+        self
+    }
+
+    /// Replaces the label.
     #[must_use]
     pub fn about(mut self, what: impl ToString) -> Self {
         self.what = what.to_string();
@@ -82,6 +105,13 @@ impl Finding {
     #[must_use]
     pub fn describe(&self) -> String {
         format!("{}: {}", self.what, self.text)
+    }
+}
+
+/// A problem that no program needs to tell from others.
+impl From<String> for Finding {
+    fn from(text: String) -> Self {
+        Self::bad("", text, "")
     }
 }
 
@@ -122,13 +152,10 @@ fn read_start_check(group: &str, files: &[PathBuf]) -> Vec<Finding> {
         return Vec::new();
     };
     read(file).unwrap_or_else(|error| {
+        let text = format!("cannot read {}: {error}", file.display());
         vec![Finding {
-            grade: Grade::Bad,
-            what: "start check".into(),
-            text: format!("cannot read {}: {error}", file.display()),
-            next: "hotspare doctor".into(),
             group: Some(group.into()),
-            lacks_space: false,
+            ..Finding::bad("start check", text, "hotspare doctor")
         }]
     })
 }
@@ -142,7 +169,7 @@ pub fn bad_for(group: &str, found: &[Finding]) -> String {
         .filter(|finding| finding.grade == Grade::Bad)
         .find(concerns);
     match bad {
-        Some(full) if full.lacks_space && full.group.is_some() => {
+        Some(full) if full.code == Code::LacksSpace && full.group.is_some() => {
             format!("{} ({})", full.describe(), full.next)
         }
         _ => bad.map_or_default(Finding::describe),
@@ -169,6 +196,15 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_or_unknown_code_is_read() {
+        for more in ["", r#","code":"later""#] {
+            let saved = format!(r#"{{"grade":"bad","what":"","text":"full","next":""{more}}}"#);
+            let read: Finding = serde_json::from_str(&saved).unwrap();
+            assert_eq!(read, Finding::from("full".to_owned()));
+        }
+    }
+
+    #[test]
     fn group_findings_affect_only_that_group() {
         let of = |grade, what: &str, group: Option<&str>| Finding {
             grade,
@@ -176,7 +212,7 @@ mod tests {
             text: "full".into(),
             next: String::new(),
             group: group.map(str::to_owned),
-            lacks_space: false,
+            ..Finding::default()
         };
         let found = [
             of(Grade::Bad, "/srv", Some("shop")),

@@ -306,13 +306,13 @@ fn check(text: &str, all: &FactsByNode, preparation: &copy::Preparation) -> Resu
         problems.extend(
             problems_on(&Ssh, name, text)
                 .iter()
-                .filter(|line| !preparation.names_script(line))
-                .filter(|line| {
+                .filter(|it| !preparation.names_script(it))
+                .filter(|it| {
                     let is_prepared = all[name].local_units.len() == most_local
                         && !preparation.creates_accounts(name);
-                    is_prepared || !preparation.may_solve(line)
+                    is_prepared || !preparation.may_solve(it)
                 })
-                .map(|line| format!("{name}: {line}")),
+                .map(|it| format!("{name}: {}", it.text)),
         );
     }
     ensure_no_problems(&problems)?;

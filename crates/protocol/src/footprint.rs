@@ -155,6 +155,9 @@ pub struct Preview {
     /// The local directories that are declared writable, each with its unit.
     pub writable: BTreeMap<String, String>,
     pub warnings: BTreeSet<String>,
+    /// What `doctor` would report.
+    #[serde(default)]
+    pub findings: Vec<hotspare_ipc::health::Finding>,
     /// What a standby should copy from this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sync_paths: Vec<String>,

@@ -6,6 +6,7 @@ use super::recipient::Recipient;
 use super::revisions::ConfigState;
 use super::session::{HostAction, SessionAction};
 use super::volume::{DiskIdentity, VolumeAction};
+use hotspare_ipc::health::Finding;
 use hotspare_os::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -210,7 +211,10 @@ pub enum NodeReply {
     },
     #[serde(rename = "wrong")]
     Problems {
+        /// The texts of the findings. During a rolling upgrade, a node may read or send only these.
         lines: Vec<String>,
+        #[serde(default)]
+        findings: Vec<Finding>,
     },
     ConfigState(ConfigState),
     /// The ids of the port probes that arrived, and the node's firewall.
@@ -225,6 +229,11 @@ pub enum NodeReply {
 }
 
 impl NodeReply {
+    pub fn problems(findings: Vec<Finding>) -> NodeReply {
+        let lines = findings.iter().map(|it| it.text.clone()).collect();
+        NodeReply::Problems { lines, findings }
+    }
+
     /// Builds a text reply that contains `value` as JSON.
     pub fn json(value: &impl Serialize) -> Self {
         serde_json::to_string(value)

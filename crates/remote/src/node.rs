@@ -1,6 +1,7 @@
 //! Typed requests to one node.
 
 use crate::{Facts, NodeReply, NodeRequest, RemoteError};
+use hotspare_ipc::health::Finding;
 use hotspare_ipc::moves::FailoverRecord;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, NodeStatus};
@@ -72,9 +73,12 @@ impl<'a, E: From<RemoteError>> Node<'a, E> {
         }
     }
 
-    pub fn check(&self, text: &str) -> Result<Vec<String>, E> {
+    pub fn check(&self, text: &str) -> Result<Vec<Finding>, E> {
         match self.call(&NodeRequest::Check { text: text.into() })? {
-            NodeReply::Problems { lines } => Ok(lines),
+            NodeReply::Problems { lines, findings } if findings.is_empty() => {
+                Ok(lines.into_iter().map(Finding::from).collect())
+            }
+            NodeReply::Problems { findings, .. } => Ok(findings),
             other => Err(unexpected(self.name, other).into()),
         }
     }

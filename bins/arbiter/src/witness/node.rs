@@ -79,8 +79,8 @@ fn handle(request: NodeRequest, file: &Path) -> Result<NodeReply> {
         NodeRequest::Facts { .. } => return facts(file),
         NodeRequest::Check { text } => {
             parse(&text)?;
-            let lines = Vec::from_iter((!is_supervised()?).then(|| NOT_RUNNING.into()));
-            return Ok(NodeReply::Problems { lines });
+            let problem = (!is_supervised()?).then(|| NOT_RUNNING.to_owned().into());
+            return Ok(NodeReply::problems(Vec::from_iter(problem)));
         }
         NodeRequest::Predict { text } => predict(file, &text)?,
 

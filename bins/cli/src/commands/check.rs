@@ -48,9 +48,17 @@ pub fn check(file: &Path) -> Result<Exit> {
         print_notes(active_config::load_admitted(file).err().map(String::from));
     }
     print_caveats(&config);
-    print_notes(hotspare_checks::programs::broken_checks(&config));
+    print_notes(
+        hotspare_checks::programs::broken_checks(&config)
+            .into_iter()
+            .map(|it| it.text),
+    );
     print_notes(hotspare_checks::locations::problems(&config));
-    print_notes(hotspare_checks::notes(&config));
+    print_notes(
+        hotspare_checks::notes(&config)
+            .into_iter()
+            .map(|it| it.text),
+    );
 
     let missing = components::missing(&config);
     if permissions::is_installed(file) && !missing.is_empty() {

@@ -7,7 +7,7 @@ use hotspare_config::Group;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::cgroup;
 use hotspare_ipc::health::{
-    Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
+    Code, Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
 };
 use hotspare_os::{files, paths};
 use std::path::Path;
@@ -83,7 +83,8 @@ impl MonitorFile<'_> {
                 .flatten()
                 .cloned()
                 .partition(|finding| {
-                    finding.lacks_space && group.mounts().any(|it| it.mount_point == finding.what)
+                    finding.code == Code::LacksSpace
+                        && group.mounts().any(|it| it.mount_point == finding.what)
                 });
         !bad_for(&group.name, &shared).is_empty() && bad_for(&group.name, &local).is_empty()
     }

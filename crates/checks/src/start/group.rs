@@ -5,7 +5,7 @@ use super::links::leads_into;
 use super::settings::StartSettings;
 use super::{config_test, helpers, preparation, problem, specifiers, storage, unit_problem};
 use crate::properties::LoadedUnits;
-use crate::{Finding, Report, components};
+use crate::{Code, Finding, Grade, Report, components};
 use hotspare_address::Link;
 use hotspare_bus::Unit;
 use hotspare_config::{Config, Group, Mount};
@@ -13,6 +13,8 @@ use hotspare_os::{files, process};
 use hotspare_units::membership::{MemberKind, Members};
 use hotspare_units::mounts;
 use std::path::Path;
+
+const CANNOT_START: &str = "cannot start on this node";
 
 pub struct GroupCheck<'a> {
     pub config: &'a Config,
@@ -29,23 +31,34 @@ pub struct Problems {
     /// The lease client also tracks these.
     tracked: Vec<Finding>,
     /// Only this check detects these.
-    pub saved: Vec<Finding>,
+    saved: Vec<Finding>,
 }
 
 impl Problems {
-    /// Describes each problem without its fix.
-    pub fn causes(&self) -> Vec<String> {
-        let all = self.tracked.iter().chain(&self.saved);
-        all.map(|it| it.describe().replacen(super::CANNOT_START, "", 1))
-            .collect()
+    pub fn all(&self) -> impl Iterator<Item = &Finding> {
+        self.tracked.iter().chain(&self.saved)
     }
 
-    pub fn texts(&self) -> Vec<String> {
-        self.tracked
-            .iter()
-            .chain(&self.saved)
-            .map(|it| format!("{}; {}", it.describe(), it.next))
-            .collect()
+    /// Returns all problems with the fix in their text.
+    pub fn for_doctor(&self, grade: Grade) -> impl Iterator<Item = Finding> {
+        self.all().map(move |it| {
+            let text = format!("{}: {CANNOT_START}: {}; {}", it.what, it.text, it.next);
+            Finding {
+                code: Code::CannotStart,
+                subject: it.subject.clone(),
+                ..Finding::new(grade, "start", text, "")
+            }
+        })
+    }
+
+    /// Returns the problems to save for `hotspare health`.
+    pub fn into_saved(mut self, group: &str) -> Vec<Finding> {
+        for finding in &mut self.saved {
+            finding.code = Code::CannotStart;
+            finding.text = format!("{CANNOT_START}: {}", finding.text);
+            finding.group = Some(group.into());
+        }
+        self.saved
     }
 }
 
@@ -107,10 +120,6 @@ impl GroupCheck<'_> {
             }
         }
 
-        for finding in tracked.iter_mut().chain(&mut saved) {
-            finding.text.insert_str(0, super::CANNOT_START);
-            finding.group = Some(group.name.clone());
-        }
         Problems { tracked, saved }
     }
 
@@ -146,7 +155,7 @@ impl GroupCheck<'_> {
             } else if let Some(found) = settings.unloadable(unit) {
                 // A target may want a unit that is not installed.
                 if self.group.units.contains(unit) {
-                    problems.tracked.push(found.about(unit));
+                    problems.tracked.push(found.about(unit).with_subject(unit));
                 }
                 None
             } else if settings.unit.is_stopped() && settings.unit.get("FreezerState") == "frozen" {
@@ -161,7 +170,9 @@ impl GroupCheck<'_> {
             } else {
                 self.check_unit(unit, &settings, !roots.contains(unit), report)
             };
-            problems.saved.extend(found.map(|it| it.about(unit)));
+            problems
+                .saved
+                .extend(found.map(|it| it.about(unit).with_subject(unit)));
         }
         problems
     }
@@ -304,6 +315,30 @@ fn failed_query(name: &str, unit: &Unit) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::tests::parse_unit;
+
+    #[test]
+    fn doctor_and_health_get_the_code_and_the_subject() {
+        let found = problem("no user", "create it").about("a.service");
+        let problems = Problems {
+            tracked: Vec::new(),
+            saved: vec![found.with_subject("a.service")],
+        };
+        let shown = problems.for_doctor(Grade::Warn).next().unwrap();
+        assert_eq!(
+            shown.describe(),
+            "start: a.service: cannot start on this node: no user; create it"
+        );
+        let saved = problems.into_saved("shop").remove(0);
+        assert_eq!(
+            saved.describe(),
+            "a.service: cannot start on this node: no user"
+        );
+        assert_eq!(saved.group.as_deref(), Some("shop"));
+        for finding in [shown, saved] {
+            assert_eq!(finding.code, Code::CannotStart);
+            assert_eq!(finding.subject.as_deref(), Some("a.service"));
+        }
+    }
 
     #[test]
     fn a_failed_query_is_a_finding() {

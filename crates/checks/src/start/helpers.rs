@@ -73,6 +73,7 @@ fn check_command(group: &Group, words: &[String], user: Option<&str>) -> Option<
             };
             account.check_access(user, &path)
         })
+        .map(|it| it.with_subject(program))
 }
 
 #[cfg(test)]

@@ -237,5 +237,8 @@ fn check_start(name: &str) -> Result<Vec<String>> {
     let loaded = LoadedUnits::query(&group.units);
     let problems =
         hotspare_checks::start::problems(&config, me, group, &loaded, &mut Report::default());
-    Ok(problems.causes())
+    Ok(problems
+        .all()
+        .map(hotspare_checks::Finding::describe)
+        .collect())
 }

@@ -256,7 +256,7 @@ impl World {
             NodeRequest::PrimaryGroups => {
                 String::from(if name == self.primary { "default" } else { "" }).into()
             }
-            NodeRequest::Check { .. } => NodeReply::Problems { lines: Vec::new() },
+            NodeRequest::Check { .. } => NodeReply::problems(Vec::new()),
             NodeRequest::Lock | NodeRequest::Listen { .. } | NodeRequest::Predict { .. } => {
                 NodeReply::Done
             }

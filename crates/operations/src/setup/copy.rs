@@ -2,7 +2,7 @@
 
 use super::{FactsByNode, SetupOptions};
 use crate::file_copy::FileCopy;
-use hotspare_checks::start::CANNOT_START;
+use hotspare_checks::{Code, Finding};
 use hotspare_cluster::volume_config::add_sync_paths;
 use hotspare_cluster::{ensure_no_problems, refuse};
 use hotspare_node::edit::parse;
@@ -145,14 +145,13 @@ impl Preparation {
     }
 
     /// Checks whether a finding may disappear with the copy. The start check is repeated afterwards.
-    pub fn may_solve(&self, finding: &str) -> bool {
+    pub fn may_solve(&self, finding: &Finding) -> bool {
         self.copy.is_some()
-            && (finding.contains(CANNOT_START)
-                || self.new_units.iter().any(|it| finding.contains(it)))
+            && (finding.code == Code::CannotStart || is_about(finding, &self.new_units))
     }
 
-    pub fn names_script(&self, finding: &str) -> bool {
-        self.scripts.iter().any(|it| finding.contains(it))
+    pub fn names_script(&self, finding: &Finding) -> bool {
+        is_about(finding, &self.scripts)
     }
 
     pub fn creates_accounts(&self, node: &str) -> bool {
@@ -195,5 +194,31 @@ impl Preparation {
 
     pub fn run(&self) -> Result {
         self.copy.iter().try_for_each(FileCopy::run)
+    }
+}
+
+/// Checks whether the subject of `finding` is one of the units or files with these `names`.
+fn is_about(finding: &Finding, names: &[String]) -> bool {
+    let subject = finding.subject.as_deref().map(std::path::Path::new);
+    subject.is_some_and(|subject| names.iter().any(|name| subject.ends_with(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_subject_dismisses_a_finding() {
+        let names = ["db.service", "check-1.sh"].map(String::from);
+        let finding = Finding::from("mariadb.service needs db.service".to_owned());
+        assert!(!is_about(&finding, &names));
+        for (subject, expected) in [
+            ("db.service", true),
+            ("/etc/hotspare/check-1.sh", true),
+            ("mariadb.service", false),
+        ] {
+            let finding = finding.clone().with_subject(subject);
+            assert_eq!(is_about(&finding, &names), expected, "{subject}");
+        }
     }
 }

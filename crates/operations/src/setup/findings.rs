@@ -77,14 +77,17 @@ impl<'a> Findings<'a> {
                 .retain(|text| !migration.is_some_and(|it| it.summary.contains(text)));
         }
 
-        let mut nodes_by_text: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
-        for (node, preview) in &previews {
-            preview
-                .warnings
+        let mut nodes_by_text: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (node, mut preview) in previews {
+            let lasting = preview
+                .findings
                 .iter()
-                .filter(|text| !preparation.names_script(text))
-                .filter(|text| *node == group.candidates[0] || !preparation.may_solve(text))
-                .for_each(|text| nodes_by_text.entry(text).or_default().push(node));
+                .filter(|it| !preparation.names_script(it))
+                .filter(|it| node == group.candidates[0] || !preparation.may_solve(it));
+            preview.warnings.extend(lasting.map(|it| it.describe()));
+            for text in preview.warnings {
+                nodes_by_text.entry(text).or_default().push(node);
+            }
         }
         findings.warnings.extend(
             nodes_by_text
