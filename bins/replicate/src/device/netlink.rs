@@ -139,6 +139,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_kernel_answers_or_refuses_a_request() {
+        let look_up = |name: &[u8]| {
+            let name = attribute(CTRL_ATTR_FAMILY_NAME, name);
+            request(GENL_ID_CTRL, CTRL_CMD_GETFAMILY, &name)
+        };
+        let answer = look_up(b"nlctrl\0").unwrap();
+        let id = GENL_ID_CTRL.to_ne_bytes();
+        assert_eq!(find(&answer, CTRL_ATTR_FAMILY_ID), Some(id.as_slice()));
+        let refusal = look_up(b"absent\0").unwrap_err();
+        assert_eq!(refusal.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
     fn attributes_round_trip_with_padding_and_nesting() {
         let inner = attribute(NBD_SOCK_FD, &7_u32.to_ne_bytes());
         let all = [
