@@ -43,22 +43,29 @@ impl RevisionStore {
     }
 
     fn list(&self) -> Vec<Revision> {
+        // Parsing every text would slow each command down as the history grows.
+        let cache = self.0.join("cache.json");
+        let known: Vec<Revision> = files::read_json(&cache).unwrap_or_default();
         let mut all: Vec<_> = files::names(&self.0)
-            .filter_map(|name| self.revision(&name))
+            .filter_map(|name| self.revision(&name, &known))
             .collect();
         all.sort_by_key(|revision| revision.number);
+        if all != known {
+            let _ = files::write_json(cache, &all, 0o600);
+        }
         all
     }
 
-    fn revision(&self, file_name: &str) -> Option<Revision> {
+    fn revision(&self, file_name: &str, known: &[Revision]) -> Option<Revision> {
         let number = file_name.strip_suffix(".kdl")?.parse().ok()?;
         let file = self.0.join(file_name).symlink_metadata().ok()?;
         let time = file.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-        Some(Revision::new(
-            number,
-            &self.text(number).ok()?,
-            time.as_secs(),
-        ))
+        let time = time.as_secs();
+        let text = self.text(number).ok()?;
+        let digest = active_config::digest_of(text.as_bytes());
+        let is_same = |it: &&Revision| (it.number, it.time, &it.digest) == (number, time, &digest);
+        let cached = known.iter().find(is_same).cloned();
+        Some(cached.unwrap_or_else(|| Revision::new(number, &text, time)))
     }
 
     pub fn texts(&self) -> Vec<String> {
