@@ -76,7 +76,7 @@ in
       Groups of services, addresses and volumes that fail over together. The group `default` uses
       {file}`cluster-primary.target`; other groups use {file}`cluster-primary@NAME.target`.
       A group that has only candidates is a cluster-wide lock for scripts.'';
-    forced = optional (types.submodule forced) "The quorum override that {command}`hotspare force` wrote. Copy it here to make it permanent.";
+    forced = optional (types.submodule forced) "A quorum override. The cluster keeps its own record of {command}`hotspare force`, so you need this only if the only voter is lost.";
     settings = listOf (types.attrsOf types.anything) "Additional top-level KDL nodes, each with `name` and optionally `arguments`, `properties` and `children`.";
     configFile = optional types.path "Complete KDL configuration to use instead of the one generated from these options.";
     configText = mkOption {

@@ -67,7 +67,7 @@ in
       "available"
       "strict"
     ]) "With `strict`, writes wait instead of completing on one node alone. It requires an adapter.";
-    abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. Copy the `abandon` line here to make it permanent.";
+    abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. The cluster keeps its own record of that, so you can remove this option.";
   };
 
   volume.options = {
@@ -105,7 +105,7 @@ in
           "Maximum amount of data to buffer in memory for an asynchronous replica."
       );
     };
-    abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. Copy the `abandon` line here to make it permanent.";
+    abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. The cluster keeps its own record of that, so you can remove this option.";
     mount = mountOption;
     luks.keyFile = optional types.str "Key file that encrypts the volume with LUKS. It needs at least 32 random bytes, must be identical on all candidates, and must be outside the Nix store.";
     lvm = optional (types.submodule lvm) "LVM volume group on the volume, as an alternative to {option}`mount`.";

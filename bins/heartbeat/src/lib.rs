@@ -7,6 +7,7 @@
 mod args;
 mod control;
 mod disk;
+mod mailbox;
 mod peers;
 mod pill;
 mod quality;
@@ -22,7 +23,7 @@ use hotspare_daemon::say;
 use hotspare_daemon::{clock, identity, journal, notify, resolver, run};
 use hotspare_os::prelude::*;
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
-use hotspare_wire::{Endpoint, Service, decode_beat, encode_beat};
+use hotspare_wire::{Endpoint, Key, Service, decode_beat, encode_beat};
 use peers::{LOSS_REPORT, Peers, SETTINGS_REPORT};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -80,11 +81,11 @@ pub fn main() -> ExitCode {
             .build();
         runtime
             .context(Exit::OsErr, "cannot start the async runtime")?
-            .block_on(serve(&config, &me, endpoint))
+            .block_on(serve(&config, &me, endpoint, &key))
     })
 }
 
-async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exit> {
+async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint, key: &Key) -> Result<Exit> {
     let port = Port::Heartbeat.number(config);
     let mut socket = UdpSockets::bind(port, config).context(
         Exit::Unavailable,
@@ -94,6 +95,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     let mut routes = Routes::new(config, me, Port::Heartbeat);
     let mut disk_link = DiskLink::open(config, me);
     let mut peers = Peers::new(config, me, disk_link.thread.is_some(), clock::now());
+    let mut mailbox = mailbox::Mailbox::new(config, key);
     let (events, _) = broadcast::channel::<String>(BACKLOG);
     let mut requests = control::accept();
     let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot ID")?;
@@ -112,61 +114,68 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
         let mut buffer = [0; 2048];
         let mut changed = Vec::new();
         tokio::select! {
-                    biased;
-                    received = socket.receive(&mut buffer) => {
-                        let (length, source) = received.context(Exit::OsErr, "the network socket failed")?;
-                        let now = clock::now();
-                        let classify = |node| routes.classify(node, source);
-                        let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
-                        if let Some(node) = received.outdated {
-                            identity::log_outdated(config, node);
-                        }
-                        for (node, bytes) in received.send {
-                            socket.send(&bytes, &routes.for_reply(node, source));
-                        }
-                        if let Some((from, bytes)) = received.message {
-                            routes.learn(Duration::from_nanos(now.boot), from, source);
-                            match decode_beat(&bytes) {
-                                Ok(beat) => changed = peers.on_beat(now, from, &beat),
-                                Err(error) => tracing::warn!("cannot decode a heartbeat from {}: {error}", config.node_name(from)),
-                            }
-                        }
+            biased;
+            received = socket.receive(&mut buffer) => {
+                let (length, source) = received.context(Exit::OsErr, "the network socket failed")?;
+                let now = clock::now();
+                if mailbox.owns(&buffer[..length]) {
+                    for reply in mailbox.receive(Duration::from_nanos(now.boot), &buffer[..length]) {
+                        socket.send(&reply, &[source]);
                     }
-                    expired = alarm.until(next_beat.boot) => {
-                        expired.context(Exit::OsErr, "the timer failed")?;
-                        let now = clock::now();
-                        next_beat = now.next_turn(peers.interval()); // the other daemons wake up then, too
-                        changed = peers.tick(now);
-                        routes.refresh();
-                        for (node, link, beat) in peers.beats(now) {
-                            // With several links, a learned address could make a dead one look alive.
-                            let learned = routes.learned(node).filter(|_| me.links.len() == 1 && matches!(beat.link, 0 | LOSS_REPORT | SETTINGS_REPORT));
-                            let configured = resolver::cached(&link).into_iter().map(|ip| SocketAddr::new(ip, port));
-                            let to: Vec<_> = learned.into_iter().chain(configured).collect();
-                            for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {
-                                socket.send(&datagram, &to);
-                            }
-                        }
-                        disk_link.beat(|| peers.disk_beat(me.id, boot), now);
-                        notify::ping_watchdog();
-
-                        // This covers all peers, so doing it for each change would take quadratic time.
-                        if !is_published || !changed.is_empty() {
-                            notify::status(&peers.summary());
-                            bus.set(peers.bus_objects());
-        is_published = true;
-                        }
-                    }
-                    Some(found) = disk_link.read() => {
-                        let now = clock::now();
-                        changed = peers.on_disk(now, me.id, &found.beats, found.elapsed);
-                        if let Some(pill) = disk_link.finish_round(found) {
-                            pill::trigger_reset(config, pill);
-                        }
-                    }
-                    Some((once, connection)) = requests.recv() => control::stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
-                    _ = terminate.recv() => return Ok(Exit::Done),
+                    continue;
                 }
+                let classify = |node| routes.classify(node, source);
+                let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
+                if let Some(node) = received.outdated {
+                    identity::log_outdated(config, node);
+                }
+                for (node, bytes) in received.send {
+                    socket.send(&bytes, &routes.for_reply(node, source));
+                }
+                if let Some((from, bytes)) = received.message {
+                    routes.learn(Duration::from_nanos(now.boot), from, source);
+                    match decode_beat(&bytes) {
+                        Ok(beat) => changed = peers.on_beat(now, from, &beat),
+                        Err(error) => tracing::warn!("cannot decode a heartbeat from {}: {error}", config.node_name(from)),
+                    }
+                }
+            }
+            expired = alarm.until(next_beat.boot) => {
+                expired.context(Exit::OsErr, "the timer failed")?;
+                let now = clock::now();
+                next_beat = now.next_turn(peers.interval()); // the other daemons wake up then, too
+                changed = peers.tick(now);
+                routes.refresh();
+                for (node, link, beat) in peers.beats(now) {
+                    // With several links, a learned address could make a dead one look alive.
+                    let learned = routes.learned(node).filter(|_| me.links.len() == 1 && matches!(beat.link, 0 | LOSS_REPORT | SETTINGS_REPORT));
+                    let configured = resolver::cached(&link).into_iter().map(|ip| SocketAddr::new(ip, port));
+                    let to: Vec<_> = learned.into_iter().chain(configured).collect();
+                    for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {
+                        socket.send(&datagram, &to);
+                    }
+                }
+                mailbox.tick(Duration::from_nanos(now.boot), &mut socket, |node| peers.may_differ(node));
+                disk_link.beat(|| peers.disk_beat(me.id, boot), now);
+                notify::ping_watchdog();
+
+                // This covers all peers, so doing it for each change would take quadratic time.
+                if !is_published || !changed.is_empty() {
+                    notify::status(&peers.summary());
+                    bus.set(peers.bus_objects());
+                    is_published = true;
+                }
+            }
+            Some(found) = disk_link.read() => {
+                let now = clock::now();
+                changed = peers.on_disk(now, me.id, &found.beats, found.elapsed);
+                if let Some(pill) = disk_link.finish_round(found) {
+                    pill::trigger_reset(config, pill);
+                }
+            }
+            Some((once, connection)) = requests.recv() => control::stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
+            _ = terminate.recv() => return Ok(Exit::Done),
+        }
 
         for event in changed {
             is_published = false;

@@ -285,6 +285,13 @@ impl Peers {
         })
     }
 
+    /// Returns whether `node` is a peer, and its heartbeats do not show the settings of this node.
+    pub fn may_differ(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| {
+            !peer.links.iter().any(alive) || self.config_of(peer) != Some(self.digest)
+        })
+    }
+
     pub fn interval(&self) -> Duration {
         self.interval
     }

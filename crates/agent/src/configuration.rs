@@ -6,8 +6,8 @@ use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::say;
-use hotspare_daemon::{identity, permissions};
-use hotspare_node::edit::{self, parse};
+use hotspare_daemon::{active_config, identity, overrides, permissions};
+use hotspare_node::edit::parse;
 use hotspare_node::revisions::{RevisionStore, record_active};
 use hotspare_node::{active, file, generations, key};
 use hotspare_os::paths::CONFIG_REPLACED;
@@ -16,9 +16,17 @@ use hotspare_os::{atomic_file, files, paths};
 use hotspare_volume_steps::service;
 use std::path::Path;
 
+/// Fails if `text` needs a change of the file, and that is read-only or generated.
+fn ensure_installable(text: &str) -> Result {
+    match active::file_stands_for(text) {
+        true => Ok(()),
+        false => file::ensure_config_writable(),
+    }
+}
+
 /// Lists the problems that `text` would have on this node.
 pub fn check(text: &str) -> Result<Vec<Finding>> {
-    file::ensure_config_writable()?;
+    ensure_installable(text)?;
     let config = parse(text)?;
     let me = identity::this_node(&config, None)?;
     hotspare_checks::locations::ensure_safe(&config)?;
@@ -55,7 +63,7 @@ pub fn check(text: &str) -> Result<Vec<Finding>> {
 
 /// Fails if applying `text` would disrupt a group.
 pub fn predict(text: &str) -> Result {
-    file::ensure_config_writable()?;
+    ensure_installable(text)?;
     check_key(&parse(text)?)?;
     with_draft(text, |draft| impact::predict(draft, Origin::Rollout)).map(drop)
 }
@@ -80,7 +88,7 @@ pub fn configure(before: &str, text: &str) -> Result {
         return Ok(());
     }
 
-    let _lock = generations::lock_changes()?;
+    let _lock = generations::await_changes()?;
     let state = record_active()?;
     if !state.runs(before)
         && !state.runs(text)
@@ -94,17 +102,12 @@ pub fn configure(before: &str, text: &str) -> Result {
             "another command has changed the configuration meanwhile"
         );
     }
-    if state.edit.is_some_and(|edit| edit != before) {
-        save_edit(text)?;
-    }
 
+    // The command has taken an edit into account if it has started from that.
+    let saves_edit = state.edit.is_some_and(|edit| edit != before);
     let activate = |text| {
-        if Path::new(PATH).exists() {
-            edit::write(text)
-        } else {
-            install(text, false)
-        }?;
-        apply::apply_for_good()
+        install_file(text, false, saves_edit)?;
+        apply::apply_for_good(text)
     };
     activate(text)
         .and_then(|()| service::ensure_units_match())
@@ -135,7 +138,7 @@ fn save_edit(text: &str) -> Result {
         return Ok(());
     };
     let edit = active::file_text().unwrap_or_default();
-    let standard = hotspare_daemon::active_config::read_as_standard_kdl(path).ok();
+    let standard = active_config::read_as_standard_kdl(path).ok();
     // A revision has been applied, even if it was undone, and can be restored.
     let mut kept = RevisionStore::system().texts();
     kept.extend([text.into(), active::text()]);
@@ -147,17 +150,34 @@ fn save_edit(text: &str) -> Result {
 }
 
 pub fn install(text: &str, open: bool) -> Result {
+    install_file(text, open, true)?;
+    // The file lacks the new records, so they could not be applied from there.
+    if active::file_stands_for(text) && active::file_text().as_deref() != Some(text) {
+        apply::apply_for_good(text)?;
+    }
+    Ok(())
+}
+
+/// Makes the file stand for `text`. It gets no override that this node already has on record.
+fn install_file(text: &str, open: bool, saves_edit: bool) -> Result {
     let config = parse(text)?;
     let path = Path::new(PATH);
-    file::ensure_config_writable()?;
+    ensure_installable(text)?;
     if open {
         open_ports(&config)?;
     }
-    save_edit(text)?;
-
     // Preserve the owner and mode, unless they make the file unreadable for the daemons.
     let keeps_mode = path.is_file() && permissions::unreadable(path).is_none();
-    store(path, text, &config, keeps_mode)
+    if keeps_mode && active::file_stands_for(text) {
+        return select_key(&config);
+    }
+
+    if saves_edit {
+        save_edit(text)?;
+    }
+    let suffices = |it: &String| active_config::with_records(it.clone().into()) == text.as_bytes();
+    let bare = overrides::without(text).filter(suffices);
+    store(path, bare.as_deref().unwrap_or(text), &config, keeps_mode)
 }
 
 /// Writes the configuration file, and activates the key that it names.
@@ -170,5 +190,9 @@ pub fn store(path: &Path, text: &str, config: &Config, keeps_mode: bool) -> Resu
     } else {
         files::write(path, text, 0o644)?;
     }
+    select_key(config)
+}
+
+fn select_key(config: &Config) -> Result {
     key::select(config).context(Exit::IoErr, "cannot activate the new key")
 }

@@ -152,7 +152,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         }
         Read => active::text().into(),
         Lock => {
-            let _lock = hotspare_node::generations::lock_changes()?;
+            let _lock = hotspare_node::generations::await_changes()?;
             say!("{READY}");
             wait_while_caller_is_alive();
             NodeReply::Done

@@ -6,8 +6,9 @@ use hotspare_bus::unit;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::{Change, Facts, Origin, data, voters};
 use hotspare_daemon::reload::RELOAD;
-use hotspare_daemon::{disk_socket, identity, permissions};
+use hotspare_daemon::{active_config, disk_socket, identity, permissions};
 use hotspare_daemon::{say, say_error};
+use hotspare_ipc::activation::Rejection;
 use hotspare_ipc::status::volume;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{NodeStatus, OTHER_VOTERS, Role};
@@ -151,10 +152,29 @@ pub fn apply_checked() -> Result {
     apply_generation(&lock, &generation)
 }
 
-/// Applies the file as an override or as a step of a plan, which only the command itself may undo.
-pub fn apply_for_good() -> Result {
+/// Applies `text`, for which the file stands, as a step of a plan. Only the command itself may undo it.
+pub fn apply_for_good(text: &str) -> Result {
     let (lock, generation) = begin()?;
-    let result = apply_generation(&lock, &generation);
+    let result = apply_generation(&lock, &generation.with_text(text.into())?);
+    lock.commit().and(result)
+}
+
+/// Applies `next`, which differs from the active generation only in the cluster's records. The file is left alone.
+pub fn apply_records(lock: &Lock, next: &Generation) -> Result {
+    let file_settings = || active_config::settings_of(&hotspare_node::active::file_text()?);
+    let rejection = Rejection::stored().filter(|it| Some(it.settings) == file_settings());
+    let _ = revisions::record_active();
+    let result = apply_generation(lock, next);
+    let _ = revisions::record_active();
+
+    // A rejected edit stays rejected, although the records have changed its digest.
+    if let Some((rejection, settings)) = rejection.zip(file_settings()) {
+        Rejection {
+            settings,
+            ..rejection
+        }
+        .store()?;
+    }
     lock.commit().and(result)
 }
 

@@ -1,15 +1,14 @@
 //! Predicts the effect of a configuration on a running node, before `hotspare apply` or a NixOS switch.
 
-use crate::lines::{Line, group_blocks};
 use crate::machine;
 use hotspare_config::{Config, Group, PATH};
-use hotspare_daemon::admission::{self, Facts, Origin, generated};
+use hotspare_daemon::admission::{self, Facts, Origin};
 use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_ipc::deployment;
 use hotspare_node::active::{last_applied, voter_status_of};
 use hotspare_node::generations::Generation;
-use hotspare_node::{active, control, edit};
+use hotspare_node::{active, control};
 use hotspare_os::prelude::*;
 use std::path::Path;
 
@@ -75,13 +74,6 @@ pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
         generation = generation.with_text(text)?;
     }
     hotspare_checks::locations::ensure_safe(&generation.config)?;
-    if generation.is_generated
-        && let Some(options) = lacks_only_overrides(file, &generation)
-    {
-        // The switch may proceed, and leaves the active configuration alone.
-        say!("pending: {options}");
-        return Ok(Exit::Done);
-    }
 
     let effects = check(&generation, origin).with_exit(Exit::No)?;
     if generation.is_generated {
@@ -94,30 +86,6 @@ pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
     }
     say!("{}", effects.join("\n"));
     Ok(Exit::Done)
-}
-
-/// Returns the missing options if they are all that distinguishes `file` from the active configuration.
-fn lacks_only_overrides(file: &Path, generation: &Generation) -> Option<String> {
-    let after = &generation.config;
-    let before = &last_applied()?;
-    let options =
-        generated::missing_options(before, Some(after), &Facts::stored(file, before, after))?;
-
-    let old = without_overrides(&active::text()).ok()?;
-    let new = without_overrides(&hotspare_config::decode(&generation.text)).ok()?;
-    (old.settings == new.settings && old.groups == new.groups).then_some(options)
-}
-
-fn without_overrides(text: &str) -> Result<Config> {
-    edit::parse(&edit::edited(text, |document| {
-        document.nodes_mut().retain(|line| !line.is("forced"));
-        for block in group_blocks(document)
-            .flatten()
-            .flat_map(|it| it.children_mut())
-        {
-            block.nodes_mut().retain(|line| !line.is("abandon"));
-        }
-    })?)
 }
 
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.

@@ -1,10 +1,11 @@
-//! Gives a node that was declared lost its vote back, as `force --back` and `force --vote` do manually.
+//! Gives a node that was declared lost its vote back, as the nodes also do by themselves.
 
 use super::distribute::{Rollout, RolloutOptions};
 use super::voters::obstacle;
 use hotspare_config::Config;
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::{say, say_error};
+use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::edit::{edited, parse};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
@@ -17,11 +18,14 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns whether `name` was declared lost and does not vote again yet.
 pub fn lacks_vote(config: &Config, name: &str) -> bool {
-    config.forced.iter().any(|it| {
-        it.lost
-            .iter()
-            .any(|lost| lost == name && !it.votes.contains(lost))
-    })
+    let mut forced = config.forced.iter();
+    forced.any(|it| it.without_vote().any(|lost| lost == name))
+}
+
+/// Returns whether `voter` has copied the state of the voters that `config` lists (V11).
+pub fn has_caught_up(config: &Config, voter: &ClusterStatus) -> bool {
+    voter.config == Some(format!("{:016x}", config.digest))
+        && voter.groups.iter().all(|group| group.record().is_some())
 }
 
 /// Adds `name` to the list `back` or `votes` of the quorum override.
@@ -86,4 +90,21 @@ pub fn restore_vote(hosts: &'static dyn Hosts, text: &str, name: &str) -> Result
         .help("Fix the cause, and run: hotspare config sync")?;
     say!("{name} is a voter again");
     Ok(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vote_is_restored_only_under_the_applied_configuration() {
+        let config = parse(include_str!("../../../kdl-examples/forced.kdl")).unwrap();
+        let with = |digest: u64| ClusterStatus {
+            config: Some(format!("{digest:016x}")),
+            ..ClusterStatus::default()
+        };
+        assert!(has_caught_up(&config, &with(config.digest)));
+        assert!(!has_caught_up(&config, &with(!config.digest)));
+        assert!(!has_caught_up(&config, &ClusterStatus::default()));
+    }
 }

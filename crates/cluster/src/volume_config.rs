@@ -1,7 +1,7 @@
 //! Edits of the `volume` blocks in a configuration. Comments and formatting elsewhere are preserved.
 
 use crate::lines::{Line, parse_line, quoted_list};
-use hotspare_config::{Group, Volume, quoted};
+use hotspare_config::{AbandonedGeneration, Group, Volume, quoted};
 use hotspare_daemon::shell_quote;
 use hotspare_node::edit::parse;
 use hotspare_os::paths::VOLUMES;
@@ -321,18 +321,17 @@ pub fn abandon(
     node: &str,
     reason: &str,
 ) -> Result<String> {
-    let line = format!(
-        "        abandon {} for={} reason={}\n",
-        quoted(generation),
-        quoted(node),
-        quoted(reason)
-    );
-    edit_group(text, group, |block| {
-        for volume in block.iter_mut().filter(|line| line.is("volume")) {
-            let lines = volume.ensure_children().nodes_mut();
-            lines.retain(|line| !line.is("abandon"));
-            append(lines, &line);
-        }
+    let config = parse(text)?;
+    let last = config.group(group).and_then(Group::abandoned);
+    let decision = AbandonedGeneration {
+        generation: u64::from_str_radix(generation, 16)
+            .context(Exit::Protocol, "cannot read the generation of the data")?,
+        to: node.into(),
+        reason: reason.into(),
+        count: last.map_or(0, |it| it.count) + 1,
+    };
+    hotspare_node::edit::edited(text, |document| {
+        hotspare_daemon::overrides::set_abandoned(document, group, &decision)
     })
 }
 

@@ -327,18 +327,25 @@ impl Volume {
 
 /// An operator's decision to promote an out-of-date replica because no in-sync replica is left. The writes that it
 /// missed are lost, and all other replicas are fully resynced.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct AbandonedGeneration {
     /// The abandoned data generation. The decision has no effect once a new generation exists.
     pub generation: u64,
     /// The node whose replica starts the next generation.
     pub to: String,
-    pub is_restore: bool,
+    pub reason: String,
+    /// Orders the decisions of a group, because generations have no order. A line may omit it.
+    pub count: u32,
 }
 
 impl AbandonedGeneration {
     /// The `reason` that `volume restore` writes in every release.
     pub const RESTORED: &str = "restored from a backup";
+
+    #[must_use]
+    pub fn is_restore(&self) -> bool {
+        self.reason == Self::RESTORED
+    }
 }
 
 /// The interface through which applications access a volume.

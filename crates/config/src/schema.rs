@@ -126,6 +126,7 @@ pub struct RawAbandon {
     pub generation: Spanned<String>,
     pub to: Option<Spanned<String>>,
     pub reason: Option<Spanned<String>>,
+    pub count: Option<Spanned<i128>>,
 }
 
 /// A `mount` line before validation.
@@ -555,7 +556,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
 }
 
 fn abandoned_generation(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawAbandon> {
-    check_properties(node, &["for", "reason"], problems);
+    check_properties(node, &["for", "reason", "count"], problems);
     reject_children(node, problems);
     let [to, reason] = ["for", "reason"].map(|key| property(node, key, problems));
     let generation = arguments(node, 1..=1, "the generation to abandon", problems).pop();
@@ -563,6 +564,7 @@ fn abandoned_generation(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<R
         generation,
         to,
         reason,
+        count: integer_property(node, "count", problems),
     })
 }
 

@@ -253,10 +253,11 @@ pub fn abandon(
     Some(AbandonedGeneration {
         generation: generation?,
         to: to?.value.clone(),
-        is_restore: raw
-            .reason
+        reason: raw.reason.as_ref()?.value.clone(),
+        count: raw
+            .count
             .as_ref()
-            .is_some_and(|it| it.value == AbandonedGeneration::RESTORED),
+            .map_or(0, |it| u32::try_from(it.value).unwrap_or(0)),
     })
 }
 

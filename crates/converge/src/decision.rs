@@ -21,6 +21,9 @@ pub enum Rule {
     StandbyAwaitsProof,
     CommandAwaitsProof,
     SettlesAfterProof,
+    IgnoresLostNodes,
+    AwaitsChoice,
+    ReturnsInStep,
 }
 
 #[cfg(test)]

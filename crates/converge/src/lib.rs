@@ -2,8 +2,8 @@
 //!
 //! The generator holds back a group's additions while they are not safe. On each candidate, `monitor` exchanges reports
 //! with the others and asks `decision` what is due. The primary then advances its running group in a `step`.
-//! `owner` follows the configuration as a whole, and undoes it when `agreement` says so. On every node, `voters`
-//! takes the stages of a change of the voters.
+//! `owner` follows the configuration as a whole, and undoes it when `agreement` says so. On every node, `records`
+//! takes the stages of a change of the voters, and follows the `overrides` of an operator.
 
 mod active;
 mod agreement;
@@ -12,8 +12,10 @@ mod directories;
 pub mod export;
 mod gate;
 mod monitor;
+mod overrides;
 mod owner;
 mod packages;
+mod records;
 mod report;
 pub mod step;
 #[cfg(test)]
@@ -31,7 +33,7 @@ use hotspare_os::prelude::*;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The voters announce their stage once in this many rounds.
+/// The records are compared once in this many rounds.
 const SLOW_ROUNDS: u32 = 4;
 
 /// Runs hotspare-converge.service, until the node has no configuration.
@@ -41,11 +43,11 @@ pub fn serve() -> Result<Exit> {
     let bus = Publisher::on_thread(vec![config1::NAME.into()])
         .context(Exit::OsErr, "cannot start a thread")?;
     let mut is_exported = false;
-    let mut voters = voters::VoterChanges::default();
+    let mut records = records::Records::default();
     for round in (0..SLOW_ROUNDS).cycle() {
         let status = control::status(control::call);
         if round == 0 {
-            voters.poll(status.as_deref());
+            records.poll(status.as_deref());
         }
         let was_exported = std::mem::replace(&mut is_exported, node::is_exported());
         if is_exported {

@@ -1,2 +1,3 @@
 mod agreement;
+mod overrides;
 mod simulator;

@@ -1,9 +1,10 @@
 //! The quorum override that `hotspare force` records, and how one override follows another.
 
 use crate::fault::{Fault, is_disabled};
+use std::cmp::Reverse;
 
 /// The quorum override that `hotspare force` records after the permanent loss of a majority.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct QuorumOverride {
     /// The number of overrides in the cluster's history.
     pub count: u32,
@@ -34,6 +35,19 @@ impl QuorumOverride {
         }
         next.lost.extend_from_slice(lost);
         next
+    }
+
+    /// Returns the lost nodes that do not vote again yet.
+    pub fn without_vote(&self) -> impl Iterator<Item = &String> {
+        self.lost.iter().filter(|it| !self.votes.contains(it))
+    }
+
+    /// Orders the records of one cluster: by their count, and then by how far the lost nodes have returned. The lists
+    /// are dropped last.
+    #[must_use]
+    pub fn rank(&self) -> impl Ord + use<> {
+        let steps_left = (2 * self.lost.len()).saturating_sub(self.back.len() + self.votes.len());
+        (self.count, Reverse(steps_left), self.lost.is_empty())
     }
 
     /// Whether `name` was lost and is not on `list`.

@@ -3,10 +3,9 @@
 //! A submission stores the text in [`ACTIVE`], and programs load only that, so an edit of the file has no effect by
 //! itself. Until the first submission of a boot, they load what that one will choose: the [`candidate`].
 
-use crate::admission::generated::is_generated;
 use crate::admission::{self, Facts};
 use crate::journal::{self, Priority};
-use crate::{message_id, voter_records};
+use crate::{message_id, overrides, voter_records};
 use hotspare_config::{Config, LoadError};
 use hotspare_ipc::activation::Rejection;
 use hotspare_os::files;
@@ -24,6 +23,13 @@ pub struct ActiveConfig {
     pub file: PathBuf,
     /// The error in the requested file, if a fallback is used.
     pub refused: Option<String>,
+}
+
+/// Returns whether NixOS has generated `file`.
+#[must_use]
+pub fn is_generated(file: &Path) -> bool {
+    file.canonicalize()
+        .is_ok_and(|real| real.starts_with("/nix/store"))
 }
 
 /// Returns the paths of the last good copies of `file`, in search order. For a file in clusters.d, this is
@@ -69,8 +75,19 @@ pub fn with_records(bytes: Vec<u8>) -> Vec<u8> {
     let active = saved
         .filter(|it| *it != bytes)
         .and_then(|it| hotspare_config::load_from("".as_ref(), &it).ok());
-    let completed = active.and_then(|it| voter_records::complete(&bytes, &it));
-    completed.map_or(bytes, String::into_bytes)
+    match active {
+        Some(active) => with_records_of(&active, bytes),
+        None => bytes,
+    }
+}
+
+/// Returns what the file `bytes` stands for while `active` is active.
+#[must_use]
+pub fn with_records_of(active: &Config, bytes: Vec<u8>) -> Vec<u8> {
+    let text = hotspare_config::decode(&bytes);
+    let overridden = overrides::complete(&text, active);
+    let completed = voter_records::complete(overridden.as_ref().unwrap_or(&text), active);
+    completed.or(overridden).map_or(bytes, String::into_bytes)
 }
 
 /// Reads `path`, and adds the cluster's records if it is this node's file.

@@ -5,7 +5,6 @@
 
 pub mod data;
 mod facts;
-pub mod generated;
 pub mod leases;
 pub mod local_data;
 #[cfg(test)]
@@ -54,10 +53,6 @@ pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
     if before.cluster != after.cluster {
         lines.extend(leases::renamed_cluster(change));
         return lines;
-    }
-
-    if let Some(cause) = generated::refusal(change) {
-        return vec![cause];
     }
 
     lines.extend(data::moved(change));

@@ -160,13 +160,10 @@ pub fn format_key(key: &Key) -> (String, String) {
 #[must_use]
 pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Duration) -> Endpoint {
     let seed = u32::try_from(crate::clock::seed() >> 32).expect("32 bits");
-    let mut endpoint = Endpoint::new(
-        key.clone(),
-        handshake_parameters(config),
-        service,
-        reply_timeout,
-        seed,
-    );
+    // Records are exchanged with every node, whichever overrides it has missed and even if it is lost.
+    let is_universal = service == Service::Records;
+    let parameters = parameters_of_era(config, if is_universal { 0 } else { config.era() });
+    let mut endpoint = Endpoint::new(key.clone(), parameters, service, reply_timeout, seed);
     endpoint.set_epoch(crate::clock::epoch());
     // The lease client and the arbiter refuse to start without a boot ID.
     if let Ok(id) = crate::clock::boot_digest() {
@@ -174,9 +171,10 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Dur
             .unwrap_or_else(|| Duration::from_nanos(crate::clock::now().boot));
         endpoint.set_boot(Boot { id, started });
     }
-    config
-        .active_nodes()
-        .for_each(|node| endpoint.add_peer(node.id, node.key));
+    let nodes = config.nodes.iter();
+    for node in nodes.filter(|it| is_universal || !config.is_lost(&it.name)) {
+        endpoint.add_peer(node.id, node.key);
+    }
     endpoint
 }
 
@@ -251,6 +249,10 @@ fn secret() -> Result<Vec<u8>> {
 /// Returns the cluster's handshake parameters. [`load_key`] has already verified that the secret is readable.
 #[must_use]
 pub fn handshake_parameters(config: &Config) -> HandshakeParameters {
+    parameters_of_era(config, config.era())
+}
+
+fn parameters_of_era(config: &Config, era: u32) -> HandshakeParameters {
     let secret = secret().unwrap_or_default();
-    HandshakeParameters::new(&config.cluster, secret.trim_ascii(), config.era())
+    HandshakeParameters::new(&config.cluster, secret.trim_ascii(), era)
 }

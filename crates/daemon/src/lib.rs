@@ -22,6 +22,7 @@ pub mod machine;
 pub mod memlock;
 pub mod message_id;
 pub mod notify;
+pub mod overrides;
 pub mod permissions;
 pub mod registers;
 pub mod reload;

@@ -3,7 +3,7 @@
 //! Generate new IDs with `systemd-id128 new`. Never change or reuse one.
 
 /// Ids and their names, for the test that compares them with the catalog.
-pub const ALL: [(&str, &str); 74] = [
+pub const ALL: [(&str, &str); 75] = [
     ("BID_STARTED", BID_STARTED),
     ("BID_LOST", BID_LOST),
     ("HOLDER_NOT_RENEWING", HOLDER_NOT_RENEWING),
@@ -53,6 +53,7 @@ pub const ALL: [(&str, &str); 74] = [
     ("CONFIG_REFUSED", CONFIG_REFUSED),
     ("CONFIG_APPLIED", CONFIG_APPLIED),
     ("CONFIG_UNDONE", CONFIG_UNDONE),
+    ("RECORD_APPLIED", RECORD_APPLIED),
     ("ARBITER_READY", ARBITER_READY),
     ("ARBITER_REGISTER", ARBITER_REGISTER),
     ("ARBITER_JOINED", ARBITER_JOINED),
@@ -129,6 +130,7 @@ pub const PEER_DEAD: &str = "627dce1580ad46eb5938f5bb6d11dae6";
 pub const CONFIG_REFUSED: &str = "bf0a1bb2c81f1d5d60bd954c5098b4ce";
 pub const CONFIG_APPLIED: &str = "6f0d3c1be2a74c5d9b84e7a1c03f52d8";
 pub const CONFIG_UNDONE: &str = "c47a92e05b1d4e3f8a6c20d9f7b3e514";
+pub const RECORD_APPLIED: &str = "3e8b51a7c9d24f06b2a47d1e80c6f593";
 pub const ARBITER_READY: &str = "a9f231b448aaeb51d17e8e9910946ab5";
 pub const ARBITER_REGISTER: &str = "3daf6e340ebce2ba859961111271a64f";
 pub const ARBITER_JOINED: &str = "67dadbe21ea342f7b5f63de289087d9e";

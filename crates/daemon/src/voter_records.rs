@@ -6,7 +6,8 @@
 pub mod stages;
 
 use crate::identity::format_public_key;
-use hotspare_config::{Config, Node, decode, quoted, standardize};
+use crate::overrides::list;
+use hotspare_config::{Config, Node, quoted, standardize};
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_ipc::status::voter_changes::{ChangeRecord, Member};
 use kdl::{KdlDocument, KdlNode};
@@ -30,22 +31,22 @@ fn member(node: &Node) -> Member {
     }
 }
 
-/// Returns the configuration that the file `bytes` stands for while `active` is active, unless that is the file itself.
+/// Returns the configuration that the file `text` stands for while `active` is active, unless that is the file itself.
 #[must_use]
-pub fn complete(bytes: &[u8], active: &Config) -> Option<String> {
-    let text = decode(bytes);
-    let declared = Config::parse("", &text).ok()?;
+pub fn complete(text: &str, active: &Config) -> Option<String> {
+    let declared = Config::parse("", text).ok()?;
     let lines = stages::derive(&declared.voter_lines, &active.voter_lines)?;
 
     // Disks and pairs need more than a list, and an override suspends a change.
-    let is_plain =
-        |it: &Config| it.quorum_disks.is_empty() && it.forced.iter().all(|it| it.lost.is_empty());
-    let can_begin = is_plain(&declared) && active.quorum_disks.is_empty();
+    let is_plain = |it: &Config| {
+        it.quorum_disks.is_empty() && it.forced.iter().all(|it| it.without_vote().count() == 0)
+    };
+    let can_begin = is_plain(&declared) && is_plain(active);
     if declared.cluster != active.cluster || (lines != active.voter_lines && !can_begin) {
         return None;
     }
     let nodes = active.nodes.iter().map(member).collect();
-    with_record(&text, &ChangeRecord { lines, nodes })
+    with_record(text, &ChangeRecord { lines, nodes })
 }
 
 /// Writes `record` into the valid configuration `text`. A former witness leaves at the last stage.
@@ -72,6 +73,18 @@ pub fn with_record(text: &str, record: &ChangeRecord) -> Option<String> {
                 .is_some_and(has_left),
             keyword => keyword != "previous-voters",
         });
+    // The lists of an override would suspend the change. They have served their purpose once every voter is back.
+    let has_ended = config
+        .forced
+        .iter()
+        .all(|it| it.without_vote().count() == 0);
+    if let Some(forced) = document.get_mut("forced")
+        && has_ended
+        && lines.stage != ChangeStage::Done
+    {
+        forced.clear_children();
+    }
+
     let voters = format!(
         "voters {} generation={}\n",
         list(&lines.voters),
@@ -100,10 +113,6 @@ pub fn with_record(text: &str, record: &ChangeRecord) -> Option<String> {
     Some(format!("{}\n{added}", document.to_string().trim_end()))
 }
 
-fn list(names: &[String]) -> String {
-    Vec::from_iter(names.iter().map(|it| quoted(it))).join(" ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,7 +135,7 @@ mod tests {
     #[test]
     fn one_file_stands_for_every_stage() {
         let file = edited();
-        let mut text = complete(file.as_bytes(), &parse(BEFORE)).unwrap();
+        let mut text = complete(&file, &parse(BEFORE)).unwrap();
         for (stage, voters) in ChangeStage::ALL.into_iter().zip([
             "alpha beta witness",
             "alpha beta cloud witness",
@@ -140,15 +149,15 @@ mod tests {
             let active = parse(&text);
             assert_eq!(active.voters.join(" "), voters);
             assert_eq!(parse(&of_new_node).settings, active.settings);
-            assert_eq!(complete(file.as_bytes(), &active), Some(of_new_node));
+            assert_eq!(complete(&file, &active), Some(of_new_node));
         }
         assert!(parse(&text).node("witness").is_none());
     }
 
     #[test]
     fn the_old_file_cancels_a_prepared_change() {
-        let prepared = complete(edited().as_bytes(), &parse(BEFORE)).unwrap();
-        assert_eq!(complete(BEFORE.as_bytes(), &parse(&prepared)), None);
+        let prepared = complete(&edited(), &parse(BEFORE)).unwrap();
+        assert_eq!(complete(BEFORE, &parse(&prepared)), None);
     }
 
     #[test]
@@ -157,15 +166,13 @@ mod tests {
         let one = BEFORE.replace("voters \"alpha\" \"beta\" \"witness\"", "voters alpha");
         for file in [lost, one, edited().replace("shop", "other")] {
             parse(&file);
-            assert_eq!(complete(file.as_bytes(), &parse(BEFORE)), None, "{file}");
+            assert_eq!(complete(&file, &parse(BEFORE)), None, "{file}");
         }
     }
 
     #[test]
     fn a_reported_name_cannot_add_a_line() {
-        let mut record = record_of(&parse(
-            &complete(edited().as_bytes(), &parse(BEFORE)).unwrap(),
-        ));
+        let mut record = record_of(&parse(&complete(&edited(), &parse(BEFORE)).unwrap()));
         record.nodes[1].links = vec!["192.0.2.3\"; fence \"exec".into()];
         let text = with_record(&edited(), &record).unwrap();
         let errors = Config::parse("", &text).unwrap_err().render(false);

@@ -2,7 +2,6 @@
 
 use crate::generations::Generation;
 use hotspare_config::{Config, Group, PATH, decode};
-use hotspare_daemon::admission::{Facts, generated};
 use hotspare_daemon::renumbering::missing_link;
 use hotspare_daemon::voter_records::stages;
 use hotspare_daemon::{active_config, identity, permissions};
@@ -12,9 +11,6 @@ use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_os::paths::GATES;
 use std::path::Path;
 use std::time::Duration;
-
-/// The file of the running NixOS generation.
-const GENERATED: &str = "/etc/static/hotspare/cluster.kdl";
 
 /// Returns the configuration with the `digest` of a running daemon, which may not have followed a change yet.
 pub fn loaded_config(digest: &str) -> Option<Config> {
@@ -69,6 +65,16 @@ pub fn file_text() -> Option<String> {
         .map(|bytes| decode(&bytes))
 }
 
+/// Returns whether the file needs no change for `text`, which differs from it at most in the cluster's records.
+#[must_use]
+pub fn file_stands_for(text: &str) -> bool {
+    let config = hotspare_config::load_from(PATH.as_ref(), text.as_bytes()).ok();
+    let file = hotspare_config::read(PATH.as_ref()).ok();
+    config.zip(file).is_some_and(|(config, file)| {
+        active_config::with_records_of(&config, file) == text.as_bytes()
+    })
+}
+
 /// Returns the local arbiter's status for this node's own cluster.
 pub fn voter_status() -> Option<ClusterStatus> {
     voter_status_of(&super::node::config()?.cluster)
@@ -98,10 +104,10 @@ pub fn describe_differences(
     (!known.is_empty()).then(|| format!("{PATH} differs on {names}; {}", sync_advice()))
 }
 
-/// Checks whether NixOS generates the configuration, even if `hotspare force` has replaced the file.
+/// Checks whether NixOS generates the configuration.
 #[must_use]
 pub fn is_generated() -> bool {
-    Path::new(GENERATED).exists() || generated::is_generated(Path::new(PATH))
+    active_config::is_generated(Path::new(PATH))
 }
 
 /// Says how the nodes get the same configuration. NixOS refuses the command that does it elsewhere.
@@ -130,19 +136,6 @@ pub fn load_file() -> Result<Config, String> {
     active_config::load_admitted(Path::new(PATH)).map_err(String::from)
 }
 
-/// Lists the options that the running NixOS generation lacks, after `hotspare force` has replaced its file.
-pub(crate) fn missing_options(config: &Config) -> Option<String> {
-    let file = std::fs::canonicalize(GENERATED).ok()?;
-    let is_hidden =
-        hotspare_os::mounts::read().is_ok_and(|all| all.iter().any(|it| it.target == file));
-    let system = hotspare_config::load(&file).ok().filter(|_| !is_hidden);
-    generated::missing_options(
-        config,
-        system.as_ref(),
-        &Facts::stored(&file, config, config),
-    )
-}
-
 /// Describes the changes in the file that are not active on this node. `loaded` is the configuration of its daemons,
 /// and `voter` the local arbiter's status.
 #[must_use]
@@ -155,7 +148,7 @@ pub fn pending(
         Ok(config) => config,
         Err(why) => return vec![why],
     };
-    let mut lines = Vec::from_iter(missing_options(&config));
+    let mut lines = Vec::new();
     if config.settings != loaded.settings {
         let action = match is_generated() {
             true => "run `hotspare apply` to activate it",

@@ -1,8 +1,7 @@
 //! Edits the configuration file, preserving its comments and formatting.
 
-use crate::file::{override_read_only, replace};
 use hotspare_config::{Config, Link, PATH, limits, quoted};
-use hotspare_daemon::{active_config, say};
+use hotspare_daemon::active_config;
 use hotspare_os::prelude::*;
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
@@ -26,14 +25,6 @@ pub fn require_root() -> Result {
     Ok(())
 }
 
-/// Applies `edit` to the file, or to the active configuration if the file is refused, and writes the result.
-pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result {
-    // Without its base among the revisions, the result would conflict with the other nodes.
-    let _ = crate::revisions::record_active();
-    let file = active_config::candidate(Path::new(PATH), active_config::parse)?.file;
-    write(&edited(&active_config::read_as_standard_kdl(&file)?, edit)?)
-}
-
 /// Applies `edit` to a configuration, and validates the result.
 pub fn edited(before: &str, edit: impl FnOnce(&mut KdlDocument)) -> Result<String> {
     let mut document = KdlDocument::parse_v2(&hotspare_config::standardize(before))
@@ -49,42 +40,6 @@ pub fn edited(before: &str, edit: impl FnOnce(&mut KdlDocument)) -> Result<Strin
         return Err(Failure::new(Exit::Config, message));
     }
     parse(&text).map(|_| text)
-}
-
-/// Replaces the configuration file, even if it is read-only.
-pub fn write(text: &str) -> Result {
-    let path = Path::new(PATH);
-    let written = match replace(path, text) {
-        Err(error) if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem => {
-            override_read_only(path, text).map(|target| {
-                say!("{PATH} is read-only, so the change is mounted over it. To undo that, run: umount {PATH}");
-                Some(target)
-            })
-        }
-        result => result,
-    };
-    written.writing(PATH)?;
-
-    if let Some(options) = parse(text)
-        .ok()
-        .and_then(|it| crate::active::missing_options(&it))
-    {
-        say!("pending: {options}");
-    }
-    Ok(())
-}
-
-/// Builds the `reason` property from an operator's text.
-pub fn reason(text: &str) -> KdlEntry {
-    let mut entry = KdlEntry::new_prop("reason", text);
-    let value_repr = quoted(text);
-    entry.set_format(KdlEntryFormat {
-        value_repr,
-        leading: " ".into(),
-        autoformat_keep: true,
-        ..Default::default()
-    });
-    entry
 }
 
 /// Sets the public keys of the given nodes.

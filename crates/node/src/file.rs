@@ -7,32 +7,19 @@ use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
-use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
 
-/// Atomically replaces the file's content, preserving its owner and mode. A symbolic link is followed, unless it points
-/// into the read-only Nix store: then the link itself is replaced, and its former target is returned.
-pub fn replace(path: &Path, text: &str) -> io::Result<Option<PathBuf>> {
-    let real = std::fs::canonicalize(path)?;
-    let before = std::fs::metadata(&real)?;
-    let (target, store_path) = if real.starts_with("/nix/store") {
-        (path.to_owned(), Some(real))
-    } else {
-        (real, None)
-    };
-    let mode = if store_path.is_some() {
-        0o644
-    } else {
-        before.mode() & 0o7777
-    };
+/// Atomically replaces the file's content, preserving its owner and mode. A symbolic link is followed.
+pub fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let target = std::fs::canonicalize(path)?;
+    let before = std::fs::metadata(&target)?;
     save_undecodable(&target)?;
     atomic_file::write_as(&target, text.as_bytes(), |file| {
         fchown(file, Some(before.uid()), Some(before.gid()))?;
-        file.set_permissions(Permissions::from_mode(mode))
-    })?;
-    Ok(store_path)
+        file.set_permissions(before.permissions())
+    })
 }
 
 /// Keeps a copy of a file that is not UTF-8, because the decoded text of its comments can lack characters.
@@ -76,21 +63,6 @@ pub fn ensure_writable(path: &Path) -> Result {
     Ok(())
 }
 
-/// Overrides a file on a read-only file system until the next boot, by bind-mounting a copy in /run over it.
-/// Returns the mount point, which is the target if `path` is a symbolic link.
-pub fn override_read_only(path: &Path, text: &str) -> io::Result<PathBuf> {
-    let real = std::fs::canonicalize(path)?;
-    // Each override has its own file, because the kernel cannot mount over a bind mount of a deleted file.
-    let copy = hotspare_os::paths::scratch("override", "kdl");
-    let original = std::fs::metadata(&real)?;
-    atomic_file::write_as(&copy, text.as_bytes(), |file| {
-        fchown(file, Some(original.uid()), Some(original.gid()))?;
-        file.set_permissions(original.permissions())
-    })?;
-    cmd!("mount", "--bind", copy, &real).run()?;
-    Ok(real)
-}
-
 pub const BACKUP_EXTENSIONS: [&str; 14] = [
     "O", "backup", "bak", "dpkg", "old", "orig", "pacnew", "pacsave", "rpmnew", "rpmsave", "save",
     "swo", "swp", "ucf",
@@ -113,6 +85,8 @@ pub fn is_by_product(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn a_file_that_is_not_utf_8_is_saved() {
@@ -133,7 +107,7 @@ mod tests {
         let (kept, link) = (dir.path().join("kept.kdl"), dir.path().join("cluster.kdl"));
         std::fs::write(&kept, "before").unwrap();
         std::os::unix::fs::symlink(&kept, &link).unwrap();
-        assert_eq!(replace(&link, "after").unwrap(), None);
+        replace(&link, "after").unwrap();
         assert!(link.is_symlink());
         assert_eq!(std::fs::read_to_string(&kept).unwrap(), "after");
     }

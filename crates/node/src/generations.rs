@@ -1,7 +1,6 @@
 //! Stores the active configuration. Nothing else writes it or its copies, and every writer holds the [`Lock`].
 
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::admission::generated::is_generated;
 use hotspare_daemon::{active_config, permissions, say_error};
 use hotspare_ipc::activation::{LOCK_IS_BUSY, Rejection};
 use hotspare_os::paths::{ACTIVATION_LOCK, ACTIVE, CHANGE_LOCK, PREVIOUS, REJECTION};
@@ -28,10 +27,31 @@ impl Generation {
         let text = active_config::read(file).cannot(Exit::Config, "read", file)?;
         Ok(Generation {
             config: hotspare_config::load_from(file, &text)?,
-            is_generated: is_generated(file),
+            is_generated: active_config::is_generated(file),
             metadata: file.metadata().reading(file)?,
             text,
         })
+    }
+
+    pub fn active() -> Result<Generation> {
+        Generation::read(&active_config::find(PATH.as_ref(), active_config::parse)?.file)
+    }
+
+    /// Returns the successor of this active generation, whose `text` differs only in the cluster's records.
+    ///
+    /// If the file has no other edit, the result is exactly what the file stands for afterwards.
+    pub fn with_records(self, text: String) -> Result<Generation> {
+        let file = hotspare_config::read(PATH.as_ref()).ok();
+        let file = file.filter(|it| active_config::with_records(it.clone()) == self.text);
+        let next = self.with_text(text.into_bytes())?;
+        let has_settings = |it: &Vec<u8>| {
+            active_config::settings_of(&hotspare_config::decode(it)) == Some(next.config.settings)
+        };
+        let file = file.map(|it| active_config::with_records_of(&next.config, it));
+        match file.filter(has_settings) {
+            Some(text) => next.with_text(text),
+            None => Ok(next),
+        }
     }
 
     /// Returns this generation with another text.
@@ -62,6 +82,11 @@ pub fn lock_changes() -> Result<File> {
     file.try_lock()
         .map_err(|_| Failure::new(Exit::TempFail, LOCK_IS_BUSY))?;
     Ok(file)
+}
+
+/// Like [`lock_changes`], but waits for an activation that this node has begun by itself.
+pub fn await_changes() -> Result<File> {
+    lock_changes().or_else(|_| Lock::acquire().and_then(|_lock| lock_changes()))
 }
 
 fn open_lock(path: &Path) -> Result<File> {

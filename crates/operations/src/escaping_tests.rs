@@ -56,7 +56,7 @@ fn a_force_reason_is_one_kdl_value() {
             votes: none,
         };
         let mut document = KdlDocument::parse_v2(THREE).unwrap();
-        document.nodes_mut().push(force::forced_node(&forced));
+        hotspare_daemon::overrides::set_forced(&mut document, &forced);
         let after = Config::parse("after", &document.to_string())
             .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert_eq!(after.forced, Some(forced));
@@ -68,16 +68,10 @@ fn a_force_reason_is_one_kdl_value() {
 fn an_abandon_reason_is_one_kdl_value() {
     let before = Config::parse("before", VOLUME).unwrap();
     awkward(1, |words| {
-        let mut document = KdlDocument::parse_v2(VOLUME).unwrap();
-        force::abandon(
-            &mut document,
-            "volume",
-            "data",
-            "ab",
-            "alpha",
-            &format!("because {}", edit::plain(&words[0])),
-        );
-        let after = Config::parse("after", &document.to_string())
+        let reason = format!("because {}", edit::plain(&words[0]));
+        let text =
+            hotspare_cluster::volume_config::abandon(VOLUME, "default", "ab", "alpha", &reason);
+        let after = Config::parse("after", &text.unwrap())
             .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert!(after.volumes().all(|(_, volume)| volume.abandon.is_some()));
         assert_eq!(

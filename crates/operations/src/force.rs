@@ -1,5 +1,5 @@
-//! `hotspare force`: override quorum by an operator's decision. The decision is recorded in the configuration and
-//! applied on this node; the other surviving nodes need the same file (docs/internals/protocol.md).
+//! `hotspare force`: override quorum by an operator's decision. The decision becomes a record in this node's active
+//! configuration, from which the other nodes learn it (docs/internals/protocol.md).
 
 mod address;
 mod checks;
@@ -7,28 +7,31 @@ mod loss;
 mod older_service;
 mod takeover;
 
-use hotspare_cluster::apply;
-use hotspare_cluster::lines::{Line, group_blocks};
 use hotspare_cluster::observation::Observation;
+use hotspare_cluster::readmission::has_caught_up;
 use hotspare_cluster::voters::end_joint_stage;
+use hotspare_cluster::{apply, volume_config};
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, PATH, QuorumOverride, Replica};
 use hotspare_core::eligibility::Cause;
+use hotspare_daemon::overrides::set_forced;
 use hotspare_daemon::{Priority, identity, journal, message_id};
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, ControlRequest, GroupStatus};
 use hotspare_node::control::{arbiter_status, call, volume_status};
-use hotspare_node::edit::{self, change};
+use hotspare_node::edit::{self, edited};
+use hotspare_node::generations::{Generation, Lock};
+use hotspare_node::{active, file};
 use hotspare_os::paths;
 use hotspare_os::prelude::*;
 use hotspare_ui::args::{Confirmation, Force};
-use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 use std::path::Path;
 
 /// The minimum length of a meaningful reason.
 const REASON_MIN: usize = 8;
+const RECORDED_REASON_MAX: usize = 200;
 
 pub fn run(args: &Force) -> Result<Exit> {
     let placeholder = if args.dry_run { "a dry run" } else { "" };
@@ -55,20 +58,34 @@ pub fn run(args: &Force) -> Result<Exit> {
     }
 }
 
-/// Loads the file. An override is applied unchecked, so it must not carry a refused edit along.
+/// Loads the active configuration. An override is applied unchecked, so it must not carry an edit along.
 fn load() -> Result<Config> {
     edit::require_root()?;
-    hotspare_daemon::active_config::load_current(PATH.as_ref())
+    Ok(Generation::active()?.config)
 }
 
-/// Describes how `nodes` get the decision.
-fn deployment_advice(nodes: &str) -> String {
-    if hotspare_node::active::is_generated() {
-        let nodes = nodes.replace("other ", ""); // this node's own options change too
-        format!("Set these options for {nodes} and run `nixos-rebuild switch` there")
-    } else {
-        format!("Copy {PATH} to {nodes} and run `hotspare apply` there")
-    }
+/// Activates the text that `edit` makes of the active one, unless another change has replaced `base`.
+fn record(base: &Config, edit: impl FnOnce(&str) -> Result<String>) -> Result<Exit> {
+    let lock = Lock::acquire()?;
+    let active = Generation::active()?;
+    ensure!(
+        active.config.settings == base.settings,
+        TempFail,
+        "the configuration has changed meanwhile",
+        help = "Run this command again."
+    );
+    let text = edit(&hotspare_config::decode(&active.text))?;
+    apply::apply_records(&lock, &active.with_records(text)?).map(|()| Exit::Done)
+}
+
+fn record_forced(base: &Config, forced: &QuorumOverride) -> Result<Exit> {
+    record(base, |text| edited(text, |it| set_forced(it, forced)))
+}
+
+/// Shortens a reason so that its record fits into a datagram. The journal has all of it.
+fn shorten(reason: &str) -> &str {
+    let reason = reason.trim();
+    &reason[..reason.floor_char_boundary(RECORDED_REASON_MAX)]
 }
 
 fn validate_reason(reason: &str, question: &str) -> Result {
@@ -127,7 +144,7 @@ fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> R
         return Ok(Exit::Done);
     }
 
-    let forced = write_override(&config, names, reason)?;
+    let mut forced = next_override(&config, names, shorten(reason));
     // A link to the lost nodes may have no carrier, and therefore no address (M4).
     for directory in [
         Path::new(paths::STATE),
@@ -138,10 +155,12 @@ fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> R
 
     let undecided = checks::groups_with_choice(&config, names);
     let names = names.join(", ");
-    log_decision(&forced, &format!("declared {names} lost: {reason}"));
+    let lost = forced.lost.join(" ");
+    log(&format!("declared {names} lost: {reason}"), reason, &lost);
     say!("{names}: declared permanently lost.");
-    say!("Never start these nodes with their old disks. Wipe them or keep them powered off.");
-    say!("{}.", deployment_advice("every surviving node"));
+    say!(
+        "Never start these nodes with their old disks. Once reinstalled, they rejoin by themselves."
+    );
     for group in &undecided {
         say!(
             "Then find the newest replica of {0}, and run on its node: hotspare switchover {0}",
@@ -153,31 +172,47 @@ fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> R
             "Run `hotspare resume` only after that. See \"Quorum is permanently lost\" in troubleshooting.md."
         );
     }
-    apply::apply_for_good().map(|()| Exit::Done)
+
+    record(&config, |text| {
+        let mut voters = None;
+        let next = edited(text, |document| {
+            voters = end_joint_stage(document, &config, &mut forced);
+            set_forced(document, &forced);
+        })?;
+        if let Some(voters) = voters {
+            let voters = voters.join(", ");
+            say!("The interrupted change of the voters has ended. The voters are {voters}.");
+            // The file may name the interrupted stage.
+            if active::file_stands_for(text) && file::ensure_config_writable().is_ok() {
+                file::replace(PATH.as_ref(), &next).writing(PATH)?;
+            }
+        }
+        Ok(next)
+    })
 }
 
 /// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
 fn rejoin(name: &str) -> Result<Exit> {
     let config = load()?;
-    let Some(mut forced) = config.forced.clone().filter(|_| config.is_lost(name)) else {
+    let is_listed = |it: &QuorumOverride| it.lost.iter().any(|lost| lost == name);
+    let Some(mut forced) = config.forced.clone().filter(is_listed) else {
         fail!(Usage, "\"{name}\" has not been declared lost");
     };
+    if !config.is_lost(name) {
+        say!("{name} has already been allowed to rejoin.");
+        return Ok(Exit::Done);
+    }
 
     forced.back.push(name.to_owned());
-    write_forced(&forced)?;
     log_decision(
         &forced,
         &format!("allowed the reinstalled node {name} to rejoin"),
     );
-    let advice = deployment_advice(&format!("every node, including {name},"));
-    say!("{name} may rejoin. {advice}.");
-    let place = if config.quorum_disk(name).is_some() {
-        "this node"
-    } else {
-        name
-    };
-    say!("Wait one minute after it starts, then run on {place}: hotspare force --vote");
-    apply::apply_for_good().map(|()| Exit::Done)
+    match config.quorum_disk(name) {
+        Some(_) => say!("{name} may rejoin. Wait one minute, then run here: hotspare force --vote"),
+        None => say!("{name} may rejoin, and votes about one minute after it has started."),
+    }
+    record_forced(&config, &forced)
 }
 
 /// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
@@ -204,46 +239,22 @@ fn restore_vote(votes: &[ClusterStatus]) -> Result<Exit> {
         fail!(Usage, "\"{me}\" is not rejoining the cluster");
     };
     if forced.votes.contains(&me) {
-        fail!(Usage, "\"{me}\" is already a voter");
+        say!("{me} is already a voter.");
+        return Ok(Exit::Done);
     }
-    let of_disk: Vec<ClusterStatus> = votes
-        .iter()
-        .filter_map(|status| status.quorum_disk(&me))
-        .cloned()
-        .collect();
-    ensure_caught_up(&config, if disk.is_some() { &of_disk } else { votes })?;
+    let own = votes.iter().find(|it| it.cluster == config.cluster);
+    let voter = own.and_then(|it| disk.map_or(Some(it), |_| it.quorum_disk(&me)));
+    ensure!(
+        voter.is_some_and(|it| has_caught_up(&config, it)),
+        TempFail,
+        "this node's arbiter has not caught up with the other voters yet",
+        help = "Try again in a minute."
+    );
 
     forced.votes.push(me.clone());
-    write_forced(&forced)?;
     log_decision(&forced, &format!("restored the vote of {me}"));
-    let advice = deployment_advice("every other node");
-    say!("{me} is a voter again. {advice} before the next node rejoins.");
-    apply::apply_for_good().map(|()| Exit::Done)
-}
-
-/// Refuses unless the arbiter has copied the state of the voters that `config` lists (V11).
-fn ensure_caught_up(config: &Config, votes: &[ClusterStatus]) -> Result {
-    let digest = format!("{:016x}", config.digest);
-    match votes.iter().find(|status| status.cluster == config.cluster) {
-        Some(status)
-            if status
-                .config
-                .as_ref()
-                .is_some_and(|loaded| *loaded != digest) =>
-        {
-            fail!(
-                TempFail,
-                "this node's arbiter has not loaded {PATH}",
-                help = "Run `hotspare apply`, and try again in a minute."
-            )
-        }
-        Some(status) if status.groups.iter().all(|group| group.record().is_some()) => Ok(()),
-        _ => fail!(
-            TempFail,
-            "this node's arbiter has not caught up with the other voters yet",
-            help = "Try again in a minute."
-        ),
-    }
+    say!("{me} is a voter again.");
+    record_forced(&config, &forced)
 }
 
 /// Returns the status of `group` if the local replica `name` may be forced.
@@ -306,12 +317,12 @@ fn promote_replica(name: &str, reason: &str, confirmation: Confirmation) -> Resu
         return Ok(Exit::Done);
     }
 
-    record_promotion(&config, "volume", &names, generation, &me, reason)?;
+    record_promotion(&config, &group.name, &all, generation, &me, reason)?;
     say!(
         "Then recreate the replicas on every other candidate:\n  {}",
         recreate_commands(&names).join("\n  ")
     );
-    apply::apply_for_good().map(|()| Exit::Done)
+    Ok(Exit::Done)
 }
 
 /// Lists the commands that recreate a node's replicas. A running engine would keep the backing in use.
@@ -384,37 +395,30 @@ fn promote_replica_unit(name: &str, reason: &str, confirmation: Confirmation) ->
         return Ok(Exit::Done);
     }
 
-    record_promotion(&config, "replica", &[unit], &generation, &me, reason)?;
-    apply::apply_for_good().map(|()| Exit::Done)
+    record_promotion(&config, name, unit, &generation, &me, reason)
 }
 
 /// Abandons `generation` in the configuration. The group has quorum, so an ordinary bid records the next generation.
 /// A quorum override would disconnect this node in all groups.
 fn record_promotion(
     config: &Config,
-    keyword: &str,
-    names: &[&str],
+    group: &str,
+    data: &str,
     generation: &str,
     me: &str,
     reason: &str,
-) -> Result {
+) -> Result<Exit> {
     let reason = reason.trim();
-    change(|document| {
-        for name in names {
-            abandon(document, keyword, name, generation, me, reason);
-        }
-    })?;
-
-    let all = names.join(", ");
     let lost = config.forced.clone().unwrap_or_default().lost.join(" ");
     log(
-        &format!("promoted the replica of {all} on {me}: {reason}"),
+        &format!("promoted the replica of {data} on {me}: {reason}"),
         reason,
         &lost,
     );
-    say!("{all}: the replica on {me} is now authoritative.");
-    say!("{}.", deployment_advice("every other node"));
-    Ok(())
+    say!("{data}: the replica on {me} is now authoritative.");
+    record(config, |text| {
+        volume_config::abandon(text, group, generation, me, shorten(reason))
+    })
 }
 
 /// Returns the data generation of this node's replica, which must be consistent.
@@ -436,90 +440,16 @@ fn generation(name: &str) -> Result<String> {
     Ok(status.generation)
 }
 
-/// Records in the block `keyword "name"` that `generation` is abandoned in favour of the replica on node `to`.
-pub(crate) fn abandon(
-    document: &mut KdlDocument,
-    keyword: &str,
-    name: &str,
-    generation: &str,
-    to: &str,
-    reason: &str,
-) {
-    for volume in group_blocks(document).flatten() {
-        if volume.is(keyword) && volume.argument() == Some(name) {
-            let mut node = KdlNode::new("abandon");
-            node.push(generation);
-            node.push(KdlEntry::new_prop("for", to));
-            node.push(edit::reason(reason));
-            node.autoformat();
-            // Start a new line, because the previous node may have no terminator.
-            let format = KdlNodeFormat {
-                leading: "\n        ".into(),
-                terminator: "\n".into(),
-                ..Default::default()
-            };
-            node.set_format(format);
-            let children = volume.ensure_children().nodes_mut();
-            children.retain(|child| !child.is("abandon"));
-            children.push(node);
-        }
-    }
-}
-
-/// Writes the next override, which declares the nodes in `lost` lost, to the configuration file.
-fn write_override(config: &Config, lost: &[String], reason: &str) -> Result<QuorumOverride> {
+/// Returns the next override, which declares the nodes in `lost` lost.
+fn next_override(config: &Config, lost: &[String], reason: &str) -> QuorumOverride {
     let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
     // A stored file may lack a finished override. The upper half of an epoch still counts it.
-    let groups = hotspare_node::active::voter_status()
+    let groups = active::voter_status()
         .into_iter()
         .flat_map(|status| status.groups);
     let counts = groups.filter_map(|group| u32::try_from((group.record()?.epoch >> 32) + 1).ok());
     forced.count = counts.fold(forced.count, u32::max);
-
-    let mut voters = None;
-    change(|document| {
-        let mut written = forced.clone();
-        voters = end_joint_stage(document, config, &mut written);
-        set_forced(document, &written);
-    })?;
-    if let Some(voters) = voters {
-        say!(
-            "The interrupted change of the voters has ended. The `voters` line now lists {}.",
-            voters.join(", ")
-        );
-    }
-    Ok(forced)
-}
-
-/// Writes the `forced` node to the configuration file.
-fn write_forced(forced: &QuorumOverride) -> Result {
-    change(|document| set_forced(document, forced))
-}
-
-fn set_forced(document: &mut KdlDocument, forced: &QuorumOverride) {
-    document.nodes_mut().retain(|node| !node.is("forced"));
-    document.nodes_mut().push(forced_node(forced));
-}
-
-pub fn forced_node(forced: &QuorumOverride) -> KdlNode {
-    let mut node = KdlNode::new("forced");
-    node.push(KdlEntry::new_prop("count", i128::from(forced.count)));
-    node.push(edit::reason(&forced.reason));
-    let mut children = KdlDocument::new();
-    for (name, list) in [
-        ("lost", &forced.lost),
-        ("back", &forced.back),
-        ("votes", &forced.votes),
-    ] {
-        if !list.is_empty() {
-            let mut child = KdlNode::new(name);
-            list.iter().for_each(|item| child.push(item.as_str()));
-            children.nodes_mut().push(child);
-        }
-    }
-    node.set_children(children);
-    node.autoformat();
-    node
+    forced
 }
 
 /// Logs who forced the change and why.
@@ -557,86 +487,5 @@ mod tests {
             "systemctl start hotspare-replicate@data hotspare-replicate@log",
         ];
         assert_eq!(recreate_commands(&["data", "log"]), expected);
-    }
-
-    #[test]
-    fn a_vote_is_restored_only_under_the_applied_configuration() {
-        let config = Config::parse(
-            "forced.kdl",
-            include_str!("../../../kdl-examples/forced.kdl"),
-        )
-        .unwrap();
-        let check = |digest: u64| {
-            let loaded = Some(format!("{digest:016x}"));
-            let status = ClusterStatus {
-                cluster: config.cluster.clone(),
-                config: loaded,
-                ..ClusterStatus::default()
-            };
-            ensure_caught_up(&config, &[status]).map_err(String::from)
-        };
-        assert_eq!(check(config.digest), Ok(()));
-        assert!(
-            check(!config.digest)
-                .unwrap_err()
-                .contains("hotspare apply")
-        );
-        assert!(ensure_caught_up(&config, &[]).is_err());
-    }
-
-    #[test]
-    fn abandon_changes_only_the_named_volume() {
-        for text in [
-            "volume \"data\" { backing \"/dev/a\" }",
-            "volume \"data\" { backing \"/dev/a\"; }",
-        ] {
-            let mut document =
-                KdlDocument::parse_v2(&format!("group \"default\" {{\n{text}\n}}\n")).unwrap();
-            abandon(&mut document, "volume", "data", "ab", "alpha", "why");
-            let volume = document.nodes()[0].children().unwrap().nodes()[0].clone();
-            let again = KdlDocument::parse_v2(&document.to_string()).unwrap();
-            assert_eq!(
-                again.nodes()[0].children().unwrap().nodes()[0]
-                    .children()
-                    .unwrap()
-                    .nodes()
-                    .len(),
-                2,
-                "{volume}"
-            );
-        }
-        let text = include_str!("../../../kdl-examples/volume.kdl");
-        let mut document = KdlDocument::parse_v2(text).unwrap();
-        for generation in ["ab", "cd"] {
-            abandon(
-                &mut document,
-                "volume",
-                "data",
-                generation,
-                "alpha",
-                "the other site has burned down",
-            );
-            abandon(
-                &mut document,
-                "volume",
-                "other",
-                generation,
-                "alpha",
-                "no such volume",
-            );
-        }
-        let after = Config::parse("volume.kdl", &document.to_string()).unwrap();
-        let abandoned = after.volume("data").unwrap().1.abandon.clone().unwrap();
-        assert_eq!(
-            (abandoned.generation, abandoned.to.as_str()),
-            (0xcd, "alpha")
-        );
-        let mut before = Config::parse("volume.kdl", text).unwrap().groups;
-        before[0].volumes[0].abandon = Some(abandoned);
-        assert_eq!(after.groups, before);
-        assert!(
-            document.to_string().contains("// the default for all"),
-            "comments are preserved"
-        );
     }
 }

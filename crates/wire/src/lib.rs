@@ -50,4 +50,4 @@ pub const VERSION: u8 = 1;
 /// The maximum datagram size in bytes, which fits the minimum IPv6 MTU of 1280.
 pub const DATAGRAM_MAX: usize = 1232;
 /// The maximum size of the plaintext of a datagram.
-const PLAINTEXT_MAX: usize = DATAGRAM_MAX - 64;
+pub const PLAINTEXT_MAX: usize = DATAGRAM_MAX - 64;

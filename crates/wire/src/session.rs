@@ -122,6 +122,8 @@ pub enum Service {
     Vote = 3,
     /// Between two arbiters.
     PeerVoter = 4,
+    /// The cluster's records, which must reach the nodes that have missed a quorum override.
+    Records = 5,
 }
 
 /// The handshake parameters that all nodes of a cluster share.

@@ -37,7 +37,7 @@ with Power(alpha, beta) as power:
         alpha.succeed("systemctl kill --signal=STOP hotspare-leased")
         t.assertIn("cannot check which nodes are running", alpha.fail(FORCE))
         alpha.execute("systemctl kill --signal=CONT hotspare-leased")
-        alpha.fail(f"grep forced {FILE}")
+        alpha.fail("grep forced /etc/hotspare/last-good")
 
     with subtest("the waiting voter continues alone"):
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum'", timeout=60)

@@ -1,6 +1,5 @@
-# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` outlasts boots, switches and rollbacks.
+# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` needs no deployment.
 # lab-slow: yes
-# lab-unhealthy: beta stays lost
 import re
 
 from cluster import REPO
@@ -16,9 +15,9 @@ OWN_FILE = """{ config, pkgs, ... }: {
   };
 }"""
 ADDED_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/persist/cache.img"; frontend = "socket"; port = %s; }; }'
-LOST = 'services.hotspare.forced = { count = 1; reason = "a fire destroyed both machines"; lost = [ "beta" "witness" ]; };'
-BACK = LOST.replace("};", 'back = [ "witness" ]; };')
-VOTES = BACK.replace("};", 'votes = [ "witness" ]; };')
+# A line as `hotspare force` has printed it for the options, which a flake may keep or lose.
+PASTED = '{ services.hotspare.forced = { count = 1; reason = "a fire destroyed both machines"; lost = [ "beta" "witness" ]; }; }'
+VOTES = "(hotspare status -v || true) | grep '{} (quorum)'"
 UNRELATED = '{ environment.etc.unrelated.text = "new"; }'
 nodes = (witness, alpha, beta)
 keys = testbed.generate_keys(KEY)
@@ -28,8 +27,10 @@ def build(*modules):
     return testbed.store.build_documented_flake(keys, [LONG_LEASE, OWN_FILE, *modules])
 
 
-def missing_options():
-    return re.findall(r"services\.hotspare\..*", alpha.execute("hotspare status 2>/dev/null")[1])
+def reinstall(node):
+    node.execute("systemctl is-system-running --wait")
+    node.succeed("systemctl stop hotspare-converge hotspare-arbiter hotspare-keep; rm -r /var/lib/hotspare* /etc/hotspare/last-good")
+    node.reboot()
 
 
 def assert_alpha_is_undisturbed():
@@ -39,8 +40,7 @@ def assert_alpha_is_undisturbed():
 
 
 systems, moved_port, own_port, unrelated = build(), build(ADDED_VOLUME % "null"), build(ADDED_VOLUME % 7410), build(UNRELATED)
-forced = build(f"{{ {BACK} }}")
-restored = build(f"{{ {VOTES} }}")
+pasted = build(PASTED)
 testbed.install(systems)
 
 with subtest("a switch succeeds before the volume has been created"):
@@ -89,63 +89,30 @@ with subtest("force restores service on a read-only /etc"):
     alpha.wait_until_fails("(hotspare status -v || true) | grep '(quorum)'")
     alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --yes --lost beta --lost witness --reason 'a fire destroyed both machines'")
     alpha.wait_until_succeeds("curl -s -m 1 http://vip/")
-    t.assertEqual(missing_options(), [LOST])
 
 with subtest("the override survives a boot"):
     alpha.succeed("umount --lazy /etc")
     alpha.reboot()
     alpha.wait_for_unit("cluster-primary.target")
-    t.assertEqual(missing_options(), [LOST])
-
-with subtest("the next step builds on it, and survives an unrelated switch"):
     gate = alpha.get_unit_property("cluster-lease.service", "InvocationID")
-    advice = alpha.succeed("hotspare force --back witness")
-    t.assertIn(BACK, advice)
-    t.assertEqual(missing_options(), [BACK])
-    alpha.succeed(switch_command(unrelated["alpha"]), "test -e /etc/unrelated", "systemctl reload hotspare-leased")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
-    t.assertEqual(missing_options(), [BACK])
 
-with subtest("neither apply nor a switch with other cluster settings undoes it"):
-    t.assertIn(BACK, alpha.fail("hotspare apply"))
-    t.assertIn(BACK, alpha.fail(switch_command(own_port["alpha"])))
+with subtest("it also survives apply, and switches with and without the option"):
+    for command in (switch_command(unrelated["alpha"]), "hotspare apply", switch_command(pasted["alpha"]), switch_command(systems["alpha"])):
+        alpha.succeed(command, "grep 'forced count=1' /run/hotspare-config/active")
+        assert_alpha_is_undisturbed()
+    alpha.succeed("readlink -f /etc/hotspare/cluster.kdl | grep ^/nix/store/")
 
-with subtest("the printed option ends the emergency without a restart of the group"):
-    alpha.succeed(switch_command(forced["alpha"]))
-    alpha.wait_until_succeeds("cmp /etc/hotspare/cluster.kdl /etc/hotspare/last-good")
-    t.assertEqual(missing_options(), [])
-    t.assertEqual(alpha.get_unit_property("cluster-lease.service", "InvocationID"), gate)
-
-with subtest("a lost voter is reinstalled with the printed option"):
-    witness.wait_for_unit("hotspare-arbiter.service", timeout=30)
-    witness.execute("systemctl is-system-running --wait")
-    witness.succeed("systemctl stop hotspare-arbiter hotspare-keep; rm -r /var/lib/hotspare* /etc/hotspare/last-good")
-    witness.succeed(f"ln -sfT {forced['witness']} /nix/var/nix/profiles/system")
-    witness.reboot()
-    assert_alpha_is_undisturbed()
-
-with subtest("a rollback does not undo the override"):
-    t.assertIn(BACK, alpha.succeed(switch_command(unrelated["alpha"]), timeout=40))
-    t.assertEqual(missing_options(), [BACK])
-    assert_alpha_is_undisturbed()
-
-with subtest("a lost candidate that boots its old generation gets no vote, even after the survivor has booted one too"):
+with subtest("a lost candidate that boots its old disk gets no vote"):
     beta.start()
-    alpha.reboot()
-    alpha.wait_for_unit("cluster-up.service", timeout=40)
-    gate = alpha.get_unit_property("cluster-lease.service", "InvocationID")
-    t.assertEqual(missing_options(), [BACK])
     beta.wait_for_unit("hotspare-leased.service", timeout=20)
     beta.log(beta.fail("sleep 12; hotspare status"))  # outlasts the boot grace period
     t.assertEqual(beta.get_unit_property("cluster-lease.service", "ActiveEnterTimestampMonotonic"), "0")
+    alpha.fail("grep -w back /run/hotspare-config/active")
     assert_alpha_is_undisturbed()
 
-with subtest("the reinstalled voter regains its vote with the option that it prints"):
-    advice = witness.wait_until_succeeds("hotspare force --vote", timeout=70)
-    for node in (alpha, witness):
-        node.succeed(switch_command(restored[node.name]), timeout=40)
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha, witness (quorum)'", timeout=20)
-    t.assertEqual(missing_options(), [])
+with subtest("both nodes are reinstalled from the unchanged flake, and regain their votes"):
+    for node in (beta, witness):
+        reinstall(node)
+    alpha.wait_until_succeeds(VOTES.format("alpha, beta, witness"), timeout=240)
     assert_alpha_is_undisturbed()
-    t.assertIn(VOTES, advice)
-    t.assertIn("nixos-rebuild switch", advice)
+    wait_until_healthy(alpha)

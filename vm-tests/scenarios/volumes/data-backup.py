@@ -104,9 +104,13 @@ with subtest("the only in-sync node loses power after a restore has overwritten 
     for node in site.nodes:
         t.assertIn(RESTORE, status(node))
 
-with subtest("the repeated restore ends the warning"):
+with subtest("the repeated restore ends the warning, and needs no change of the files"):
     wait_until_ok()
+    for node in site.nodes:
+        node.succeed("mount --bind -o ro /etc/hotspare /etc/hotspare")
     run(beta, RESTORE)
+    for node in site.nodes:
+        node.succeed("umount /etc/hotspare; grep abandon /run/hotspare-config/active")
     site.forget_writes()
     site.assert_intact().fail(f"test -e {DATA}/newer")
     for node in site.nodes:

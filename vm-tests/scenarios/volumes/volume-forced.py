@@ -4,6 +4,7 @@
 from volumes import make_copies, wait_writes
 
 FILE = "/etc/hotspare/cluster.kdl"
+ACTIVE = "/run/hotspare-config/active"
 EQUAL = '[.copies[] | select(.joined and .counts)] | length == 1'
 OTHER_GROUP = 'group "other" { candidates "beta" "alpha"; outage-budget "4s"; unit "other.service"; }\n'
 
@@ -39,10 +40,11 @@ with subtest("an operator takes it for the data, with a reason"):
     beta.wait_for_unit("other.service")
     other = beta.get_unit_property("other.service", "InvocationID")
     t.assertIn("(last in sync: alpha)", beta.succeed("hotspare force --volume data --dry-run"))
-    beta.fail(f"grep abandon {FILE}")
+    beta.fail(f"grep abandon {ACTIVE}")
     beta.succeed("hotspare force --yes --volume data --reason 'alpha has burned down with its disk'")
-    written = beta.succeed(f"cat {FILE}").replace('"', "")  # KDL needs no quotes around a word, and a generation may look like one
-    assert f"abandon {old} for=beta" in written, written
+    for node in (beta, witness):
+        node.wait_until_succeeds(f"""grep 'abandon "{old}" for="beta"' {ACTIVE}""", timeout=30)
+        node.fail(f"grep abandon {FILE}")
     beta.wait_for_unit("cluster-up.service", timeout=120)
     new = beta.succeed("hotspare-replicate status data --json | jq -r .generation").strip()
     t.assertNotEqual(new, old)
@@ -50,17 +52,16 @@ with subtest("an operator takes it for the data, with a reason"):
     log.info(f"{found} records are left of more than {kept}")
     wait_writes(beta)
 
-with subtest("the old disk turns up again with the old file: it does not lead, and the other group has kept running"):
+with subtest("the old disk turns up again: it does not lead, and the other group has kept running"):
     alpha.start()
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'its replica is not in sync'", timeout=60)
     wait_writes(beta)
     alpha.fail("systemctl is-active cluster-lease.service")
     t.assertEqual(beta.get_unit_property("other.service", "InvocationID"), other)
 
-with subtest("with the new file it is refused as other data, made anew, and counts"):
-    for node in (alpha, witness):
-        node.copy_text(FILE, beta.succeed(f"cat {FILE}"))
-        node.succeed("hotspare apply")
+with subtest("its node learns of the decision; the disk is refused as other data, made anew, and counts"):
+    alpha.wait_until_succeeds(f"grep abandon {ACTIVE}", timeout=30)
+    alpha.succeed("hotspare apply", f"grep abandon {ACTIVE}")
     beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on alpha refused replication'", timeout=60)
     alpha.succeed("cp /var/lib/data.img /root/lost.img")
     alpha.succeed("systemctl stop hotspare-replicate@data; hotspare-replicate create data --again; systemctl start hotspare-replicate@data")

@@ -42,51 +42,33 @@ with subtest("by an operator's word it goes on, in an epoch above all that the o
     for field in ("HOTSPARE_UID=0", "HOTSPARE_REASON=room 2 has burned down, seen by myself", "HOTSPARE_LOST=beta witness"):
         assert field in record, record
 
-with subtest("a lost node that has the file takes no part"):
-    text = alpha.succeed("base64 -w0 /etc/hotspare/cluster.kdl")
+VOTES = "(hotspare status -v || true) | grep 'votes       {} ('"
+pid = alpha.get_unit_property("nginx.service", "MainPID")
+
+with subtest("a lost node that boots from its old disk takes no part"):
     beta.start()
-    beta.succeed(f"echo {text} | base64 -d > /etc/hotspare/cluster.kdl")
-    beta.execute("hotspare apply --no-reload; systemctl restart hotspare-leased hotspare-arbiter")
-    beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'was declared lost and is excluded'")
-    beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'was declared lost and is excluded'")
+    beta.wait_for_unit("hotspare-converge.service")
+    beta.fail("sleep 12; hotspare status")  # outlasts several exchanges of records
+    alpha.fail("grep -w back /etc/hotspare/last-good")
+    beta.fail("grep forced /etc/hotspare/last-good")
 
+with subtest("an operator can let it return, and it does not keep its registers"):
+    alpha.succeed("hotspare force --back beta")
+    beta.wait_until_succeeds("grep forced /etc/hotspare/last-good", timeout=30)
+    refused(beta, "hotspare force --vote", 75, "has not caught up")
 
-def spread(source):
-    text = source.succeed("base64 -w0 /etc/hotspare/cluster.kdl")
-    for other in (alpha, beta, witness):
-        if other.booted and other is not source:
-            other.succeed(f"echo {text} | base64 -d > /etc/hotspare/cluster.kdl; hotspare check")
-
-
-def come_back(node):
-    alpha.succeed(f"hotspare force --back {node.name}")
-    spread(alpha)
-    for other in (beta, witness):
-        if other.booted and other is not node:
-            other.succeed("hotspare apply")
-    # Its register is still the old one: it is not believed.
-    node.succeed("systemctl reset-failed; hotspare apply; systemctl restart hotspare-arbiter hotspare-heartbeat")
-    if node is not witness:
-        node.succeed("systemctl restart hotspare-leased")
-    refused(node, "hotspare force --vote", 75, "has not caught up")
-    node.wait_until_succeeds("hotspare force --vote", timeout=100)
-    spread(node)
-    for other in (alpha, beta, witness):
-        if other.booted and other is not node:
-            other.succeed("hotspare apply")
-
-
-with subtest("made anew they come back, one at a time; nothing moves"):
-    pid = alpha.get_unit_property("nginx.service", "MainPID")
-    come_back(beta)
-    beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta ('")
-    t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
-    refused(alpha, "hotspare force --back beta", 64, "has not been declared lost")
+with subtest("a reinstalled node returns by itself, after the other one; nothing moves"):
     witness.start()
-    come_back(witness)
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
+    witness.execute("systemctl is-system-running --wait")
+    witness.succeed("systemctl stop hotspare-converge hotspare-arbiter hotspare-keep; rm -r /var/lib/hotspare* /etc/hotspare/last-good")
+    witness.reboot()
+    alpha.wait_until_succeeds(VOTES.format("alpha, beta"), timeout=120)
+    alpha.wait_until_succeeds(VOTES.format("alpha, beta, witness"), timeout=120)
+    alpha.succeed("hotspare status --wait")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
+    for node in (alpha, beta, witness):
+        node.fail("grep forced /etc/hotspare/cluster.kdl")
+    t.assertIn("already a voter", witness.succeed("hotspare force --vote"))
 
 with subtest("and the cluster is what it was"):
     alpha.crash()

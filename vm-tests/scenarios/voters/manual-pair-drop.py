@@ -16,7 +16,7 @@ with subtest("a dry run and a declined question change nothing"):
     alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].copies == [\"alpha\"]'")
     t.assertIn("keeps running on alpha", alpha.succeed("hotspare force --lost beta --dry-run"))
     t.assertIn("[y/N]", alpha.fail(f'echo n | script -qec "{FORCE}" /dev/null'))
-    alpha.fail("grep forced /etc/hotspare/cluster.kdl")
+    alpha.fail("grep forced /etc/hotspare/last-good")
 
 with subtest("the service runs through the override, although the engine takes longer than a lease to restart"):
     directory = "/run/systemd/system/hotspare-replicate@data.service.d"

@@ -17,6 +17,9 @@ use std::path::Path;
 pub fn push(options: RolloutOptions) -> Result<Exit> {
     let read = || active_config::read_as_standard_kdl(Path::new(PATH));
     let text = read()?;
+    if let Err(failure) = hotspare_node::file::ensure_config_writable() {
+        refuse!("{failure}");
+    }
     let config = parse(&text)?;
     let changes_voters =
         config.unfinished_voter_change().is_some() && active::takes_stages(&config);

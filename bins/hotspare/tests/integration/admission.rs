@@ -192,7 +192,6 @@ fn a_refused_change_is_refused_on_every_path() {
                 r#"voters "alpha" "beta" "witness" generation=4"#,
             ),
         ),
-        ("cannot lower", edit(FORCED, FORCED, "")),
         (
             "it is pinned",
             pinned(edit(PLAIN, r#""beta";"#, r#""witness";"#)),
@@ -256,6 +255,15 @@ fn a_change_that_a_loader_cannot_check_waits_for_a_command() {
         machine.assert_reloads(&machine.after);
         machine.assert_loads(&machine.after);
     }
+}
+
+#[test]
+fn an_override_outlasts_its_line() {
+    let machine = Machine::new(edit(FORCED, FORCED, ""));
+    machine.run(&switch_check(), 0);
+    machine.run("hotspare apply --no-reload", 0);
+    machine.run("grep 'forced count=2' /etc/hotspare/last-good", 0);
+    machine.run("grep forced /etc/hotspare/cluster.kdl", 1);
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl Facts {
             me: node.map_or_default(|it| it.name.clone()),
             lacks_registers: matches!(directory.try_exists(), Ok(false)),
             register_directory: directory,
-            is_generated: super::generated::is_generated(file),
+            is_generated: crate::active_config::is_generated(file),
             ..Facts::default()
         };
         let owner = registers::owner(&facts.me, &before.cluster);

@@ -30,7 +30,7 @@ pub(super) fn withdrawn_override(change: &Change) -> Vec<String> {
     if after.era() < before.era() {
         lines.push(format!(
             "cannot lower the `count` of `forced` below {}: the voters would ignore the next \
-             `hotspare force`\nKeep the `forced` block of the active configuration.",
+             `hotspare force`\nKeep the nodes that the `forced` block of the active configuration names, or copy that block.",
             before.era()
         ));
     }
@@ -112,7 +112,10 @@ fn is_rejoining(change: &Change) -> bool {
     } = *change;
     let mut groups = facts.voter.iter().flat_map(|it| &it.groups);
     let abstains = facts.voter.is_some() && groups.all(|it| it.record().is_none());
-    if abstains && progress(after) > progress(before) {
+    let is_back = after.forced.iter().any(|it| it.back.contains(&facts.me));
+    // A new override makes a node that it lists discard its registers.
+    let has_no_vote = change.is_override() && (abstains || is_back);
+    if has_no_vote || (abstains && progress(after) > progress(before)) {
         return true;
     }
     if let Some(status) = &facts.lease {

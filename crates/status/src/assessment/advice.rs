@@ -160,17 +160,15 @@ pub fn restore_lost_node(config: &Config) -> Option<String> {
             "to restore the vote of {node}, run `hotspare force {flag}`"
         ));
     }
-    let by_hand = match config.is_lost(&node) {
-        true => format!("hotspare force --back {node}"),
-        false => "hotspare force --vote".into(),
-    };
-    let command = match active::is_generated() {
-        true => format!("run `{by_hand}`, and deploy the options that it prints"),
-        false => format!("{} (without SSH: {by_hand})", replace_node(&node)),
-    };
-    Some(match config.is_lost(&node) {
-        true => format!("reinstall {node}, then {command}"),
-        false => format!("to restore the vote of {node}, {command}"),
+    let is_fenced = config.node(&node).is_some_and(|it| !it.fences.is_empty());
+    Some(match (config.is_lost(&node), active::is_generated()) {
+        (true, true) if is_fenced => format!(
+            "reinstall {node}, then {}, check its fence devices, and run `hotspare force --back {node}`",
+            replace_node(&node)
+        ),
+        (true, _) => format!("reinstall {node}, then {}", replace_node(&node)),
+        (false, true) => format!("start {node}, which votes again after about a minute"),
+        (false, false) => format!("to restore the vote of {node}, {}", replace_node(&node)),
     })
 }
 

@@ -486,9 +486,7 @@ fn force_commands(snapshot: &Snapshot, group: &Group) -> String {
         true => {
             format!("run `hotspare config sync --yes`, then {force}, then `hotspare push --yes`")
         }
-        false => format!(
-            "run {force}, then copy the added `abandon` setting into the source of the configuration, and deploy it on every node"
-        ),
+        false => format!("run {force}"),
     }
 }
 

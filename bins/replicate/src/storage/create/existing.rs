@@ -128,7 +128,7 @@ fn query_lease_client(group: &Group) -> Option<VoterRecord> {
 pub fn is_abandoned(content: &Superblock, volume: &Volume, record: &VoterRecord) -> bool {
     let own = content.generation;
     let is_replaced = match &volume.abandon {
-        Some(abandon) if abandon.generation == own => !abandon.is_restore,
+        Some(abandon) if abandon.generation == own => !abandon.is_restore(),
         _ => record
             .generation
             .as_ref()
