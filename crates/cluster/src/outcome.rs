@@ -31,23 +31,25 @@ impl Rollout {
         };
         let names = self.nodes.iter().map(|(name, _)| name);
         let candidates = Vec::from_iter(names.filter(|it| config.groups_of(it).next().is_some()));
-        let ask = |name: &&String| match self.hosts.node(name).json(&request) {
-            Ok(progress) => progress,
-            Err(error) if error.unreachable => {
-                Some(Progress::Deferred(format!("{name} has become unreachable")))
-            }
-            Err(error) => Some(Progress::Deferred(format!(
-                "{name} does not report its progress: {}",
-                error.reason
-            ))),
-        };
         let is_final = |all: &Vec<Progress>| is_final(all, self.unreachable.is_empty());
-        let all = wait::poll(
-            TIMEOUT,
-            300,
-            || candidates.iter().filter_map(ask).collect(),
-            is_final,
-        );
+        let mut lost = None;
+        let ask_all = || {
+            lost = None;
+            let ask = |name: &&String| {
+                self.hosts
+                    .node(name)
+                    .json(&request)
+                    .unwrap_or_else(|error| {
+                        let why = format!("{name} does not report its progress: {}", error.reason);
+                        if error.unreachable {
+                            lost = Some(why.clone());
+                        }
+                        Some(Progress::Deferred(why))
+                    })
+            };
+            candidates.iter().filter_map(ask).collect()
+        };
+        let all = wait::poll(TIMEOUT, 300, ask_all, is_final);
 
         match all.iter().max() {
             Some(Progress::Undone(why)) if is_final(&all) => {
@@ -73,6 +75,11 @@ impl Rollout {
                 TempFail,
                 "the change is still being applied",
                 help = "To wait for it, run: hotspare status --wait"
+            ),
+            _ if let Some(why) = lost => fail!(
+                TempFail,
+                "{why}",
+                help = "To see whether the change is in effect, run: hotspare status --wait"
             ),
             Some(Progress::Deferred(why) | Progress::AwaitsNode(why)) => say!("pending: {why}"),
             _ => {}

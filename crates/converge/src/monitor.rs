@@ -97,7 +97,8 @@ pub struct Monitor {
     /// The running step, and the digest of its configuration.
     step: Option<(Child, u64)>,
     trial: Trial,
-    /// When a new group first had a primary.
+    /// When a new group first had quorum, and when it first had a primary.
+    quorate_since: Option<Instant>,
     held_since: Option<Instant>,
     /// Since when the group has had no primary.
     vacant_since: Option<Instant>,
@@ -164,19 +165,29 @@ impl Monitor {
     }
 
     /// Returns how far the first start of a new group has come. No running primary could put its units on trial.
-    pub fn first_start(&mut self, status: &GroupStatus, age: Duration) -> Progress {
+    pub fn first_start(&mut self, status: &GroupStatus) -> Progress {
+        let name = &status.name;
         let mut reasons = status
             .candidates
             .iter()
             .flat_map(|it| it.reasons.iter().flatten());
         if reasons.any(|it| matches!(it.cause, Cause::Backoff | Cause::ServiceFault)) {
-            let name = &status.name;
             return Progress::Failed(format!("the new group {name} has failed (hotspare status)"));
         }
 
         let is_on_trial = match status.holder {
             Some(_) => self.held_since.get_or_insert_with(Instant::now).elapsed() < PROOF_TIME,
-            None => age < GONE_AFTER && !status.paused,
+            None if status.paused => false,
+            None if !status.quorum => {
+                let text = format!("the new group {name} starts once every voter has it");
+                return Progress::AwaitsNode(text);
+            }
+            None => {
+                self.quorate_since
+                    .get_or_insert_with(Instant::now)
+                    .elapsed()
+                    < GONE_AFTER
+            }
         };
         if is_on_trial {
             Progress::Applying

@@ -156,7 +156,7 @@ impl Owner {
         for group in status.groups.iter().filter(|it| active.adds(&it.name)) {
             let monitor = self.monitors.get_mut(&group.name);
             progress = monitor
-                .map_or(Progress::InEffect, |it| it.first_start(group, active.age()))
+                .map_or(Progress::InEffect, |it| it.first_start(group))
                 .max(progress);
         }
         if let Some(previous) = &active.previous
