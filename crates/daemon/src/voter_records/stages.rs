@@ -113,4 +113,4 @@ pub fn next(
 }
 
 #[cfg(test)]
-mod simulator;
+mod tests;
