@@ -3,7 +3,6 @@
 #[path = "../../../tests/words/mod.rs"]
 pub mod samples;
 
-use crate::force;
 use hotspare_config::{Config, QuorumOverride};
 use hotspare_daemon::escape_controls;
 use hotspare_node::edit;
