@@ -1,7 +1,7 @@
 //! Carries the cluster's records between the nodes, for hotspare-converge.service. It does not interpret them.
 //!
-//! Each line of [`OUTBOX`] is sent to the peers that may have another configuration. [`INBOX`] lists the lines that
-//! have arrived recently, each with its sender.
+//! [`OUTBOX`] begins with the digest of a configuration. While that is the active one, each further line is sent to the
+//! peers that may have another. [`INBOX`] lists the lines that have arrived recently, each with its sender.
 
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
@@ -74,7 +74,12 @@ impl<'a> Mailbox<'a> {
             let addresses = links.iter().flat_map(resolver::cached);
             let to = Vec::from_iter(addresses.map(|ip| SocketAddr::new(ip, port)));
             let outbox = files::read_or_empty(OUTBOX);
-            for line in outbox.lines().filter(|it| it.len() <= PLAINTEXT_MAX) {
+            let lines = outbox.strip_prefix(&format!("{:016x}\n", self.config.digest));
+            for line in lines
+                .unwrap_or_default()
+                .lines()
+                .filter(|it| it.len() <= PLAINTEXT_MAX)
+            {
                 for datagram in self.endpoint.send(now, *id, line.into()) {
                     socket.send(&datagram, &to);
                 }

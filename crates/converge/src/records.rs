@@ -61,8 +61,10 @@ impl Records {
         if config.volumes().any(|(_, it)| is_restoring(&it.name)) {
             announcements.retain(|it| !matches!(it, Announcement::Data { .. }));
         }
-        let lines = announcements.iter().map(|it| serde_json::json!(it));
-        let lines = String::from_iter(lines.map(|it| format!("{it}\n")));
+        let mut lines = format!("{:016x}\n", config.digest);
+        for announcement in announcements {
+            lines += &format!("{}\n", serde_json::json!(announcement));
+        }
         if files::read_or_empty(OUTBOX) != lines {
             files::write(OUTBOX, lines, 0o644)?;
         }
