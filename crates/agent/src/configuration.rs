@@ -16,9 +16,16 @@ use hotspare_os::{atomic_file, files, paths};
 use hotspare_volume_steps::service;
 use std::path::Path;
 
+/// Returns whether the file already stands for `text`. The stage of a change of the voters is always written, which keeps
+/// the node from taking the next one before the command does.
+fn keeps_file(text: &str) -> bool {
+    parse(text).is_ok_and(|it| it.unfinished_voter_change().is_none())
+        && active::file_stands_for(text)
+}
+
 /// Fails if `text` needs a change of the file, and that is read-only or generated.
 fn ensure_installable(text: &str) -> Result {
-    match active::file_stands_for(text) {
+    match keeps_file(text) {
         true => Ok(()),
         false => file::ensure_config_writable(),
     }
@@ -152,7 +159,7 @@ fn save_edit(text: &str) -> Result {
 pub fn install(text: &str, open: bool) -> Result {
     install_file(text, open, true)?;
     // The file lacks the new records, so they could not be applied from there.
-    if active::file_stands_for(text) && active::file_text().as_deref() != Some(text) {
+    if keeps_file(text) && active::file_text().as_deref() != Some(text) {
         apply::apply_for_good(text)?;
     }
     Ok(())
@@ -168,7 +175,7 @@ fn install_file(text: &str, open: bool, saves_edit: bool) -> Result {
     }
     // Preserve the owner and mode, unless they make the file unreadable for the daemons.
     let keeps_mode = path.is_file() && permissions::unreadable(path).is_none();
-    if keeps_mode && active::file_stands_for(text) {
+    if keeps_mode && keeps_file(text) {
         return select_key(&config);
     }
 
