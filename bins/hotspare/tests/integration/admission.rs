@@ -262,8 +262,9 @@ fn an_override_outlasts_its_line() {
     let machine = Machine::new(edit(FORCED, FORCED, ""));
     machine.run(&switch_check(), 0);
     machine.run("hotspare apply --no-reload", 0);
-    machine.run("grep 'forced count=2' /etc/hotspare/last-good", 0);
-    machine.run("grep forced /etc/hotspare/cluster.kdl", 1);
+    let read = |name| std::fs::read_to_string(machine.path(name)).unwrap();
+    assert!(read("etc/hotspare/last-good").contains(FORCED));
+    assert_eq!(read(FILE), machine.after);
 }
 
 #[test]

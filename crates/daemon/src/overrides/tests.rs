@@ -52,6 +52,7 @@ fn the_later_override_counts_wherever_it_is_written() {
 #[test]
 fn a_voter_that_has_returned_can_be_replaced_by_an_edit() {
     let file = PLAIN.replace("\"witness\"", "\"cloud\"");
+    let file = file.replace(".3\"", ".5\"").replace("8Ivs", "9Ivs");
     let returned = forced(1, "lost witness; back witness; votes witness");
     let result = meaning(&file, &returned);
     assert_eq!(result.era(), 1);

@@ -10,6 +10,7 @@ const DIRECT_READERS: &[&str] = &[
     "bins/arbiter/src/witness/supervisor.rs",
     "bins/cli/src/commands/check.rs",
     "bins/cli/src/commands/push.rs",
+    "bins/generator/src/parts.rs",
     "bins/leased/src/daemon/reconfigure.rs",
     "crates/agent/src/configuration.rs",
     "crates/agent/src/other_cluster.rs",
