@@ -128,6 +128,17 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_was_reinstalled_with_an_earlier_file_can_catch_up() {
+        let base = include_str!("../../../kdl-examples/three-node.kdl");
+        let forced = |lists| format!("{base}forced count=1 reason=fire {{ {lists} }}\n");
+        let [lost, back] = ["lost beta witness", "lost beta witness; back beta"].map(forced);
+        let [edited, now] = [&lost, &back].map(|it| format!("{it}port 9000\n"));
+        let survivor = state(&[(1, &lost), (2, &edited), (3, &now)]);
+        let reinstalled = state(&[(1, base), (2, &back)]);
+        assert!(survivor.includes(&reinstalled) && !reinstalled.includes(&survivor));
+    }
+
+    #[test]
     fn a_change_must_start_from_the_newest_configuration() {
         let (old, new) = (state(&[(9, "a")]), state(&[(9, "a"), (10, "b")]));
         assert!(new.includes(&old) && !old.includes(&new));

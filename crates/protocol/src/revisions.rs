@@ -1,7 +1,7 @@
 //! The numbers and digests of the configurations that a node has had. A witness stores only these. With them, a
 //! candidate notices that it has missed a change even while the other candidate is down.
 
-use hotspare_daemon::active_config;
+use hotspare_daemon::{active_config, overrides};
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, paths};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,8 @@ pub const REVISIONS_MAX: usize = 100;
 pub struct Revision {
     pub number: u64,
     pub digest: String,
-    /// The digest of the settings. A stored revision may lack it.
+    /// The digest of the settings without the overrides, which are no edit and so never conflict with one. A stored
+    /// revision may lack it.
     pub settings: Option<u64>,
     /// In Unix seconds.
     pub time: u64,
@@ -26,7 +27,7 @@ impl Revision {
         Self {
             number,
             digest: active_config::digest_of(text.as_bytes()),
-            settings: active_config::settings_of(text),
+            settings: overrides::without(text).and_then(|it| active_config::settings_of(&it)),
             time,
         }
     }
