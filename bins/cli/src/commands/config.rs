@@ -3,7 +3,7 @@
 use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest};
 use hotspare_cluster::refuse;
 use hotspare_cluster::reversal::{self, Route};
-use hotspare_daemon::{identity, print};
+use hotspare_daemon::{identity, overrides, print};
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_node::revisions::ConfigState;
@@ -52,8 +52,10 @@ pub fn run(command: ConfigCommand) -> Result<Exit> {
             confirmation: Confirmation { dry_run, yes },
         } => {
             let text = with_current_keys(&text_of(revision)?, &local.active)?;
+            let active = parse(&local.active)?;
+            reversal::check_rollback(&active, &parse(&text)?)?;
+            let text = overrides::complete(&text, &active).unwrap_or(text);
             let config = parse(&text)?;
-            reversal::check_rollback(&parse(&local.active)?, &config)?;
             let rollout = Rollout::begin(&Ssh, &config)?;
             rollout.ensure_current(&text)?;
             rollout.apply_reversibly(
