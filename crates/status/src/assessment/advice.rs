@@ -167,8 +167,10 @@ pub fn restore_lost_node(config: &Config) -> Option<String> {
             replace_node(&node)
         ),
         (true, _) => format!("reinstall {node}, then {}", replace_node(&node)),
-        (false, true) => format!("start {node}, which votes again after about a minute"),
-        (false, false) => format!("to restore the vote of {node}, {}", replace_node(&node)),
+        (false, _) => format!(
+            "wait until {node} has caught up, which takes about a minute; if it still has no vote then, {}",
+            sync_config()
+        ),
     })
 }
 
