@@ -82,8 +82,8 @@ const CASES: &[Case] = &[
     ),
     (
         |s| s.can_push = false,
-        &["into the source of the configuration"],
-        &["hotspare push", "config sync"],
+        &["run `hotspare force --volume data"],
+        &["hotspare push", "config sync", "deploy"],
     ),
 ];
 
