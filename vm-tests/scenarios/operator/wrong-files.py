@@ -79,7 +79,7 @@ with subtest("an operator's umask is none of the cluster's business: a file that
     beta.wait_until_succeeds("(hotspare status || true) | grep -z 'CUT OFF  beta reaches 1 of 3 voters.*suspended'")
     beta.wait_until_succeeds("! (hotspare status -v || true) | grep '(quorum)'")
     beta.succeed(f"umask 077; hotspare force --yes --lost alpha --lost witness --reason {shlex.quote(REASON)}")
-    t.assertEqual(beta.succeed("stat -c '%a %U' /etc/hotspare/last-good").strip(), "644 root")
+    t.assertEqual(beta.succeed(f"grep -q forced {GOOD}; stat -c '%a %U:%G' {GOOD}").strip(), "640 root:hotspare")  # as last applied
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta")
     records = [json.loads(line) for line in beta.succeed("hotspare events --json").splitlines()]
     t.assertIn(REASON, [record.get("HOTSPARE_REASON") for record in records])
