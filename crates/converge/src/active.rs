@@ -44,6 +44,19 @@ impl Active {
             && self.config.group(group).is_some_and(|it| !it.is_lock())
     }
 
+    /// Returns the parts that `group` had before the last change.
+    pub fn previous_parts(&self, group: &str) -> Option<Parts> {
+        Some(self.previous.as_ref()?.config.group(group)?.parts())
+    }
+
+    /// Returns whether the last change has added a unit to a group that existed.
+    pub fn adds_units(&self) -> bool {
+        self.config.groups.iter().any(|group| {
+            let known = self.previous_parts(&group.name);
+            known.is_some_and(|known| group.units.iter().any(|it| !known.contains(it)))
+        })
+    }
+
     /// Returns what the last change has added to `group`, and no primary is known to have proven.
     pub fn untried(&self, group: &Group) -> Parts {
         let previous = self.previous.as_ref();

@@ -21,6 +21,19 @@ pub struct Stance {
     pub rejects: Option<(u64, String)>,
 }
 
+impl Stance {
+    /// Describes the node `me`, which has these `settings` and has `stored` its last rejection.
+    pub fn new(me: &str, settings: u64, stored: Option<&Rejection>) -> Stance {
+        let own = stored.filter(|it| it.node == me && it.settings != settings);
+        let shorten = |it: &str| it[..it.floor_char_boundary(REASON_MAX)].into();
+        Stance {
+            settings,
+            is_settled: false,
+            rejects: own.map(|it| (it.settings, shorten(&it.reason))),
+        }
+    }
+}
+
 /// What a node knows. It identifies a configuration by the digest of its settings.
 #[derive(Clone, Debug, Default)]
 pub struct View {
@@ -58,21 +71,11 @@ impl View {
     }
 
     pub fn stance(&self) -> Stance {
-        let is_news = |it: &&Rejection| {
-            it.node == self.me
-                && it.settings != self.active
-                && self.stances().any(|(_, peer)| peer.settings == it.settings)
-        };
-        let shorten = |it: &Rejection| {
-            (
-                it.settings,
-                it.reason[..it.reason.floor_char_boundary(REASON_MAX)].into(),
-            )
-        };
+        let is_news =
+            |it: &&Rejection| self.stances().any(|(_, peer)| peer.settings == it.settings);
         Stance {
-            settings: self.active,
             is_settled: self.is_settled,
-            rejects: self.stored.as_ref().filter(is_news).map(shorten),
+            ..Stance::new(&self.me, self.active, self.stored.as_ref().filter(is_news))
         }
     }
 

@@ -27,6 +27,7 @@ mod voters;
 
 use active::Active;
 use hotspare_bus::{Publisher, config1, jobs};
+use hotspare_daemon::say_error;
 use hotspare_node::{control, node};
 use hotspare_os::files;
 use hotspare_os::prelude::*;
@@ -59,6 +60,8 @@ pub fn serve() -> Result<Exit> {
             bus.set(owner.properties().map(|it| (String::new(), it)));
         } else if node::config().is_none() {
             break;
+        } else if let Err(failure) = owner.poll_as_witness() {
+            say_error!("hotspare: {failure}");
         }
         std::thread::sleep(INTERVAL);
     }

@@ -154,7 +154,8 @@ impl Monitor {
             if self.rest.as_ref().is_some_and(|(old, _)| {
                 (old.activation, &old.text) != (inputs.activation, &inputs.text)
             }) {
-                (self.progress, self.breakage, self.trial) = Default::default();
+                (self.progress, self.breakage) = Default::default();
+                self.trial.restart();
             }
             if !self.rest.as_ref().is_some_and(rests) {
                 let interval = self.run_round(active, status, &inputs);
@@ -202,7 +203,7 @@ impl Monitor {
         let fault = |text: &String| Some(Reason::new(Cause::ServiceFault, text));
         let outcome = self.round(active, status, inputs);
         let interval = match &outcome {
-            Ok(Outcome::Settled(_)) => IDLE_INTERVAL,
+            Ok(Outcome::Settled(_)) if !self.trial.is_watching() => IDLE_INTERVAL,
             Ok(Outcome::Broken(_)) => UNTIL_NEXT_CHANGE,
             Ok(_) => Duration::ZERO,
             Err(_) => RETRY_INTERVAL,
@@ -218,7 +219,10 @@ impl Monitor {
                 )
             }
             Ok(Outcome::Pending(text)) => {
-                let failed = self.trial.fault.clone().filter(|_| self.step.is_none());
+                // A unit that systemd keeps restarting will either work, or have the change undone.
+                let is_open = !self.trial.failed.is_empty() && active.can_undo_alone();
+                let failed = self.trial.fault.clone();
+                let failed = failed.filter(|_| self.step.is_none() && !is_open);
                 (
                     notice(&text),
                     failed.map_or(Progress::Applying, Progress::Failed),

@@ -1,21 +1,24 @@
 //! Follows the active configuration as a whole: completes its activation, publishes its progress, and undoes it.
 
 use crate::active::Active;
-use crate::agreement::{Action, View};
+use crate::agreement::{Action, Stance, View};
 use crate::is_switching;
 use crate::monitor::Monitor;
+use crate::trial::{PROOF_TIME, WATCH_TIME};
 use hotspare_bus::config1::Config1;
 use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::PATH;
+use hotspare_core::heartbeat::Health;
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::renumbering::missing_link;
 use hotspare_daemon::{Priority, active_config, journal, message_id, say_error};
-use hotspare_ipc::NodeStatus;
 use hotspare_ipc::activation::{Progress, Published, Rejection};
+use hotspare_ipc::status::links::{self, LinkStatus};
+use hotspare_ipc::{GroupStatus, NodeStatus};
 use hotspare_node::generations::{self, Generation, Lock};
 use hotspare_node::{control, revisions};
 use hotspare_os::prelude::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// A lease client that has not loaded the configuration after this time will not do so by itself.
@@ -37,7 +40,7 @@ struct State {
     is_checked: bool,
     /// Why this machine cannot run what NixOS has switched to.
     problem: Option<String>,
-    is_settled: bool,
+    settled_since: Option<Instant>,
     behind_since: Option<Instant>,
     has_completed: bool,
     /// Nothing is tried twice.
@@ -121,7 +124,7 @@ impl Owner {
             .zip(self.active.as_ref())
             .is_some_and(|(old, new)| old.text == new.text);
         self.state = State {
-            is_settled: is_same && self.state.is_settled,
+            settled_since: self.state.settled_since.filter(|_| is_same),
             ..State::default()
         };
     }
@@ -170,7 +173,8 @@ impl Owner {
 
         let mut view = self.view(active, status);
         let (progress, action) = view.advance(progress, self.state.tried.as_ref());
-        self.state.is_settled = view.is_settled;
+        let since = self.state.settled_since.unwrap_or_else(Instant::now);
+        self.state.settled_since = view.is_settled.then_some(since);
         let stance = view.stance();
         self.monitors
             .values_mut()
@@ -180,14 +184,59 @@ impl Owner {
             .peers
             .iter()
             .filter(|(_, it)| it.as_ref().is_some_and(|it| !it.is_settled));
+        let peers = |it: &GroupStatus| self.monitors[&it.name].peers(&active.me, it);
+        let silent = status.groups.iter().flat_map(peers);
+        let silent = silent.filter(|it| !it.is_gone && it.report.is_none());
+        let busy = busy.map(|(node, _)| node.clone());
         let published = Published {
             activation: active.activation,
             progress,
-            busy_peers: busy.map(|(node, _)| node.clone()).collect(),
+            busy_peers: Vec::from_iter(BTreeSet::from_iter(busy.chain(silent.map(|it| it.name)))),
         };
         if published != self.published && published.write().is_ok() {
             self.published = published;
         }
+        // The primary may still have to undo a new unit, and the others must then be able to follow.
+        let is_watched = active.adds_units() && since.elapsed() < WATCH_TIME + PROOF_TIME;
+        let action = action.filter(|it| *it != Action::Commit || !is_watched);
+        action.map_or(Ok(()), |action| self.act(action))
+    }
+
+    /// Follows the candidates on a node without groups, which hears of them only through the heartbeats.
+    pub fn poll_as_witness(&mut self) -> Result {
+        let heard = crate::records::heard::<Stance>();
+        if heard.is_empty() {
+            return Ok(());
+        }
+        let Some((_, me)) = hotspare_node::node::config_and_name() else {
+            return Ok(());
+        };
+        self.refresh(&me);
+        let is_witness = |it: &&Active| it.config.groups_of(&me).next().is_none();
+        let Some(active) = self.active.as_ref().filter(is_witness) else {
+            return Ok(());
+        };
+
+        let digest = Some(format!("{:016x}", active.config.digest));
+        let is_ally = |link: &LinkStatus| {
+            link.state == Health::Alive
+                && link.config == digest
+                && active.config.groups_of(&link.peer).next().is_some()
+        };
+        let links = links::query(Duration::from_secs(1));
+        let mut view = View {
+            me,
+            active: active.config.settings,
+            previous: active.previous.as_ref().map(|it| it.config.settings),
+            is_reversible: links.is_ok_and(|it| !it.iter().any(is_ally)),
+            stored: Rejection::stored(),
+            peers: heard
+                .into_iter()
+                .map(|(node, it)| (node, Some(it)))
+                .collect(),
+            ..View::default()
+        };
+        let (_, action) = view.advance(Progress::Applying, self.state.tried.as_ref());
         action.map_or(Ok(()), |action| self.act(action))
     }
 
@@ -206,7 +255,7 @@ impl Owner {
         View {
             me: active.me.clone(),
             active: active.config.settings,
-            is_settled: self.state.is_settled,
+            is_settled: self.state.settled_since.is_some(),
             previous: active.previous.as_ref().map(|it| it.config.settings),
             has_untried: groups.any(|it| !active.untried(it).is_empty()),
             is_reversible: active.can_undo(),

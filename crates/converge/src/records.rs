@@ -1,5 +1,6 @@
 //! Keeps this node's records in step with those of the others, on a candidate or a witness.
 
+use crate::agreement::Stance;
 use crate::overrides::{Announcement, Situation};
 use crate::{is_switching, voters};
 use hotspare_cluster::{apply, impact, readmission};
@@ -8,12 +9,14 @@ use hotspare_core::joining::JoinStage;
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::{Priority, identity, journal, message_id, say_error};
 use hotspare_ipc::NodeStatus;
+use hotspare_ipc::activation::Rejection;
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 use hotspare_node::active;
 use hotspare_node::generations::{self, Generation, Lock};
 use hotspare_os::paths::{INBOX, OUTBOX, VOLUMES};
 use hotspare_os::{files, prelude::*};
+use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -61,7 +64,8 @@ impl Records {
         if config.volumes().any(|(_, it)| is_restoring(&it.name)) {
             announcements.retain(|it| !matches!(it, Announcement::Data { .. }));
         }
-        let mut lines = format!("{:016x}\n", config.digest);
+        let stance = Stance::new(situation.me, config.settings, Rejection::stored().as_ref());
+        let mut lines = format!("{:016x}\n{}\n", config.digest, serde_json::json!(stance));
         for announcement in announcements {
             lines += &format!("{}\n", serde_json::json!(announcement));
         }
@@ -69,16 +73,18 @@ impl Records {
             files::write(OUTBOX, lines, 0o644)?;
         }
 
-        let inbox: Vec<(String, String)> = files::read_json(INBOX).unwrap_or_default();
-        let parse = |(node, line): (String, String)| {
-            Some((node, serde_json::from_str::<Announcement>(&line).ok()?))
-        };
-        let heard = Vec::from_iter(inbox.into_iter().filter_map(parse));
-        match situation.next(&decode(&generation.text), &heard) {
+        match situation.next(&decode(&generation.text), &heard()) {
             Some(step) => activate(activation, Generation::active()?, step.text, &step.what),
             None => Ok(()),
         }
     }
+}
+
+/// Returns the lines of type `T` that nodes with another configuration have sent, each with its sender.
+pub fn heard<T: DeserializeOwned>() -> Vec<(String, T)> {
+    let inbox: Vec<(String, String)> = files::read_json(INBOX).unwrap_or_default();
+    let parse = |(node, line): (String, String)| Some((node, serde_json::from_str(&line).ok()?));
+    inbox.into_iter().filter_map(parse).collect()
 }
 
 fn is_blank(voter: &ClusterStatus) -> bool {

@@ -97,17 +97,18 @@ impl Monitor {
             return self.begin_step(round, &running, &after);
         }
 
-        let is_on_trial = self
-            .trial
-            .advance(&running, generated, status.role == Role::Primary)?;
-        situation.untried =
-            &situation.untried - &(&generated.in_effect - &deployment::on_trial(name));
+        let known = round.active.previous_parts(name);
+        let fallback = known.as_ref().filter(|_| round.active.can_undo_alone());
+        let is_up = status.role == Role::Primary;
+        let on_trial = self.trial.advance(&running, generated, is_up, fallback)?;
+        let is_on_trial = !on_trial.is_empty();
+        situation.untried = &situation.untried - &(&generated.in_effect - &on_trial);
         let proven = &generated.in_effect - &situation.untried;
         if established(name) != proven {
             establish(name, &proven)?;
         }
         self.report.primary = Some(situation.progress(&decision));
-        self.breakage = find_breakage(round, &saved, &self.trial);
+        self.breakage = known.and_then(|it| find_breakage(&it, &saved, &self.trial));
         obstacle.map_or(Ok(()), Err)?;
         match decision {
             Ok(_) if is_on_trial => self.settle(round, &running).map(|_| Outcome::Pending(None)),
@@ -216,14 +217,7 @@ impl Monitor {
 
 /// Describes a unit that has worked before the last change and has failed since, or an addition of that change that
 /// will not work. The next primary would fail on that.
-fn find_breakage(round: &Round, saved: &Deployed, trial: &Trial) -> Option<String> {
-    let known = round
-        .active
-        .previous
-        .as_ref()?
-        .config
-        .group(&round.group.name)?
-        .parts();
+fn find_breakage(known: &Parts, saved: &Deployed, trial: &Trial) -> Option<String> {
     let added = trial
         .hopeless
         .iter()
