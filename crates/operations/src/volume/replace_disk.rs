@@ -47,7 +47,10 @@ pub fn plan(
             &volume_config::set_backing(&current.text, group, name, node, disk)?,
             name,
         )?;
-        cluster.preview(&volume.text)?;
+        // A push would refuse a disk that is not ready, or a primary that moves. This plan takes care of both.
+        cluster.preview(&current.text)?;
+        let text = volume.text.clone();
+        cluster.call(node, &NodeRequest::Check { text })?;
         plan.way_back = format!(
             "To undo this, run: hotspare volume replace-disk {name} {node} --disk {} --overwrite",
             shell_quote(&old)
