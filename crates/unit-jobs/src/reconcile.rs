@@ -41,7 +41,7 @@ pub fn run(remove: bool) -> Result<Exit> {
         return prepare_removal(&groups);
     }
     if !groups.is_empty() {
-        let _ = Job::Start.queue(&["hotspare-converge.service"]);
+        let _ = Job::StartIfIdle.queue(&["hotspare-converge.service"]);
     }
     let Some(me) = me.filter(|_| !node::is_exported()) else {
         return Ok(Exit::Done);
