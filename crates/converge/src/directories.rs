@@ -109,6 +109,7 @@ pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
 /// Copies the local directories to the volume, or none of them. Their services run locally again after a failure, which
 /// would outdate a copy.
 pub fn import(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
+    let id_map = spec.map_or_default(Spec::id_map);
     for (done, bind) in binds.iter().enumerate() {
         let local = local_data(bind, spec);
         if let Some(local) = &local {
@@ -122,6 +123,7 @@ pub fn import(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
             &local,
             bind.parent.mount_point.as_ref(),
             bind.source.as_ref(),
+            &id_map.at(&bind.mount.mount_point),
         );
         if result.is_err() {
             for bind in &binds[..done] {

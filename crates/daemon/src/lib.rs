@@ -16,6 +16,7 @@ pub mod disk;
 pub mod disk_socket;
 pub mod exit;
 pub mod freezer;
+pub mod id_map;
 pub mod identity;
 pub mod journal;
 pub mod machine;

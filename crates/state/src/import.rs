@@ -3,6 +3,7 @@
 use crate::host::{Host, LocalHost};
 use crate::{Spec, tree};
 use hotspare_config::parts::other_state_directory;
+use hotspare_daemon::id_map::IdMap;
 use hotspare_os::{files, prelude::*};
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -21,10 +22,10 @@ pub fn has_data(directory: &Path, spec: Option<&Spec>) -> bool {
 }
 
 /// Copies the local directory `from`, with its owners and attributes, to `to` below the mounted volume `root`. If it is
-/// missing, the copy is empty.
+/// missing, the copy is empty. The volume stores the owners as `id_map` translates them.
 ///
 /// `to` appears only when it is complete and durable, and is never replaced, so an interrupted call can be repeated.
-pub fn import(from: &Path, root: &Path, to: &Path) -> Result {
+pub fn import(from: &Path, root: &Path, to: &Path, id_map: &IdMap) -> Result {
     if to.exists() {
         return sync(root);
     }
@@ -36,7 +37,7 @@ pub fn import(from: &Path, root: &Path, to: &Path) -> Result {
             disk.display()
         );
     }
-    stage(&local_directory(from), root, to)?;
+    stage(&local_directory(from), root, to, id_map)?;
     fs::rename(staging(root), to).writing(to)?;
     sync(root)
 }
@@ -59,19 +60,23 @@ fn staging(root: &Path) -> PathBuf {
 }
 
 /// Makes a durable copy of `from` under a temporary name, and creates the parents of `to`.
-fn stage(from: &Path, root: &Path, to: &Path) -> Result {
+fn stage(from: &Path, root: &Path, to: &Path, id_map: &IdMap) -> Result {
     let staging = staging(root);
     let clear =
         || files::if_exists(fs::remove_dir_all(&staging)).cannot(Exit::IoErr, "remove", &staging);
     clear()?;
     if let Some(parent) = to.parent() {
-        create_parents(from, root, parent).writing(parent)?;
+        create_parents(from, root, parent, id_map).writing(parent)?;
     }
     if files::if_exists(fs::metadata(from))
         .reading(from)?
         .is_some_and(|it| it.is_dir())
     {
-        let copied = Command::new("cp").arg("-aT").arg(from).arg(&staging).read();
+        let copied = copier(root, id_map)
+            .arg("-aT")
+            .arg(from)
+            .arg(&staging)
+            .read();
         // A partial copy would keep the volume full.
         copied.inspect_err(|_| drop(clear()))?;
     } else {
@@ -80,15 +85,28 @@ fn stage(from: &Path, root: &Path, to: &Path) -> Result {
     sync(root)
 }
 
+/// Returns `cp`. If IDs are translated, it writes through a mount of its own that does so, which also covers ACLs.
+fn copier(root: &Path, id_map: &IdMap) -> Command {
+    let Some(option) = id_map.mount_option() else {
+        return Command::new("cp");
+    };
+    let script = r#"mount --bind -o "$0" "$1" "$1" && shift && exec cp "$@""#;
+    let mut command = Command::new("unshare");
+    command
+        .args(["--mount", "/bin/sh", "-c", script, &option])
+        .arg(root);
+    command
+}
+
 /// Creates `directory` and its parents like the local parents of `from`. Their permissions may be all that protects
 /// its files.
-fn create_parents(from: &Path, root: &Path, directory: &Path) -> io::Result<()> {
+fn create_parents(from: &Path, root: &Path, directory: &Path, id_map: &IdMap) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
     let relative = directory.strip_prefix(root).map_err(io::Error::other)?;
     let parent = directory.parent().filter(|_| directory != root);
-    create_parents(from, root, parent.ok_or(io::ErrorKind::NotFound)?)?;
+    create_parents(from, root, parent.ok_or(io::ErrorKind::NotFound)?, id_map)?;
 
     // An interruption must not leave it with other permissions.
     let staging = staging(root);
@@ -99,7 +117,12 @@ fn create_parents(from: &Path, root: &Path, directory: &Path) -> io::Result<()> 
         && let Ok(original) = fs::metadata(&local)
     {
         create_directory(&staging, original.mode())?;
-        chown(&staging, Some(original.uid()), Some(original.gid()))?;
+        let uid = id_map.users.apply(original.uid());
+        chown(
+            &staging,
+            Some(uid),
+            Some(id_map.groups.apply(original.gid())),
+        )?;
     } else {
         create_directory(&staging, 0o755)?;
     }

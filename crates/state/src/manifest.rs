@@ -105,6 +105,7 @@ pub fn before_start(spec: &Spec, host: &dyn Host) -> Result<Refusals> {
     let stored = stored.unwrap_or_default();
 
     let mut refusals = accounts::check(spec, host)?;
+    refusals.extend(accounts::check_mounts(spec, host));
     refusals.extend(layout::check(spec, host));
     refusals.extend(behind(spec, host, &stored).map(|reason| {
         failure!(

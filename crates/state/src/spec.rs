@@ -2,12 +2,11 @@
 
 use crate::host::Host;
 use crate::tree::{is_within, with_alias, without_private};
+use hotspare_daemon::id_map::{IdMap, Ids, SPECS};
 use hotspare_os::{files, prelude::*};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-
-const INSTALLED: &str = "/etc/hotspare/state";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -38,8 +37,8 @@ pub struct Spec {
     pub(crate) services: Vec<String>,
     /// The services that use each state directory.
     pub(crate) users: BTreeMap<String, Vec<String>>,
-    pub(crate) uids: BTreeMap<String, u32>,
-    pub(crate) gids: BTreeMap<String, u32>,
+    pub(crate) uids: Ids,
+    pub(crate) gids: Ids,
     /// The version of each module that has state.
     pub(crate) versions: BTreeMap<String, String>,
     /// `root` is itself a data directory, where a program such as initdb refuses a hidden file.
@@ -53,7 +52,7 @@ impl Spec {
     /// Returns the specification of the active generation. Only a NixOS candidate of `group` has one.
     #[must_use]
     pub fn installed(group: &str) -> Option<Spec> {
-        Spec::read(&Path::new(INSTALLED).join(format!("{group}.json"))).ok()
+        Spec::read(&Path::new(SPECS).join(format!("{group}.json"))).ok()
     }
 
     /// Describes a candidate of another distribution.
@@ -89,6 +88,12 @@ impl Spec {
             return self.services.clone();
         }
         known.into_iter().cloned().collect()
+    }
+
+    /// Returns how the group's bind mounts translate the IDs of this machine.
+    #[must_use]
+    pub fn id_map(&self) -> IdMap {
+        IdMap::of(&self.group)
     }
 
     /// Returns the name of the group's NixOS options.

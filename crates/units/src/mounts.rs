@@ -4,6 +4,7 @@ use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
 use crate::text::value;
 use hotspare_config::{Group, Mount};
+use hotspare_daemon::id_map::IdMap;
 use hotspare_os::paths::GATES;
 use std::path::Path;
 
@@ -120,7 +121,10 @@ pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> 
     let root = if is_device { INDIRECT_ROOT } else { "" };
     // XFS would refuse the volume while a backup of it is mounted.
     let ignores_uuid = (source.replicated && mount.kind == "xfs").then_some("nouuid");
-    let options = Vec::from_iter(mount.options.as_deref().into_iter().chain(ignores_uuid));
+    let id_map = (!is_device).then(|| IdMap::of(&group.name).at(&mount.mount_point));
+    let id_map = id_map.and_then(|it| it.mount_option());
+    let options = [mount.options.as_deref(), ignores_uuid, id_map.as_deref()];
+    let options = Vec::from_iter(options.into_iter().flatten());
     let path = value(source.path);
     let file = new_unit(
         "Mounted on the primary before the services start",

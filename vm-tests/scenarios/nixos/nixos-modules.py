@@ -27,9 +27,9 @@ WITHOUT_MODULES = "{ lib, ... }: { services.hotspare.groups.default.modules = li
 keys = testbed.generate_keys()
 (testbed.store.work / "flake").mkdir()
 (testbed.store.work / "flake/notes.nix").write_text((REPO / "tests/nixos/notes.nix").read_text())
-plain, undecided, first, changed, grown, emptied = (
+plain, first, changed, grown, emptied = (
     testbed.store.build_documented_flake(keys, [LONG_LEASE, GROUP, module])
-    for module in (WITHOUT_HOTSPARE, "{ }", IMPORT, CHANGED_SETUP, MORE_STATE, WITHOUT_MODULES)
+    for module in (WITHOUT_HOTSPARE, IMPORT, CHANGED_SETUP, MORE_STATE, WITHOUT_MODULES)
 )
 testbed.install(plain)
 # Containers get the volume's device from nbdfuse.
@@ -60,13 +60,6 @@ with subtest("both candidates run the service on local data"):
         node.succeed("truncate -s 160M /var/lib/data.img")
         query(node, f"create table t as select '{node.name}' as n")
         assert_serves(node, [node.name])
-
-with subtest("a switch that would change the data's owner is refused, and the advice works"):
-    for node in (alpha, beta):
-        refusal = node.fail(switch_command(undecided[node.name]))
-        t.assertIn(f"users.users.notes.uid = {int(node.succeed('id -u notes'))};", refusal)
-        commands = [line.split("and run: ")[1] for line in refusal.splitlines() if "and run: " in line]
-        node.succeed("systemctl stop notes", *(f"PATH=$PATH:/usr/sbin; {command}" for command in commands), "systemctl start notes")
 
 with subtest("the group starts with alpha's data, and the witness needs no service"):
     for node in (witness, alpha, beta):

@@ -2,12 +2,13 @@
 //!
 //! Accounts are taken from running processes, because many services drop privileges themselves and have no `User=`.
 //! Only /etc/passwd is consulted: directory services assign the same ids everywhere, and systemd adjusts file ownership
-//! for dynamic users.
+//! for dynamic users. A uid counts as the volume stores it.
 
 use super::{Outcome, Watched};
 use crate::events::{Accounts, GroupEvent, Uids};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::cgroup;
+use hotspare_daemon::id_map::{IdMap, read_ids};
 use hotspare_os::files;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -54,31 +55,22 @@ impl Accounts {
 /// Polls the accounts of each group. It blocks.
 pub async fn observe(groups: Vec<Watched>) -> Outcome {
     loop {
-        let local = parse_passwd(&String::from_utf8_lossy(
-            &std::fs::read("/etc/passwd").unwrap_or_default(),
-        ));
+        let passwd = read_ids("/etc/passwd").unwrap_or_default();
         for group in &groups {
             let running = service_uids(&cgroup::slice_directory(&group.slice()));
-            let mut in_use = local.clone();
-            in_use.retain(|name, uid| *uid != 0 && name != "hotspare" && running.contains(uid));
-            group
-                .report(GroupEvent::Accounts(Accounts {
-                    local: local.clone(),
-                    in_use,
-                }))
-                .await?;
+            let users = IdMap::of(&group.config.name).users;
+            let stored = |(name, uid): (&String, &u32)| (name.clone(), users.apply(*uid));
+            let is_in_use = |(name, uid): &(&String, &u32)| {
+                **uid != 0 && *name != "hotspare" && running.contains(*uid)
+            };
+            let accounts = Accounts {
+                local: passwd.iter().map(stored).collect(),
+                in_use: passwd.iter().filter(is_in_use).map(stored).collect(),
+            };
+            group.report(GroupEvent::Accounts(accounts)).await?;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-}
-
-fn parse_passwd(text: &str) -> Uids {
-    let entry = |line: &str| {
-        let mut fields = line.split(':');
-        Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
-    };
-    // The first entry for a name wins.
-    text.lines().rev().filter_map(entry).collect()
 }
 
 /// Returns the uids of the services in `slice`. Scopes and nested cgroups hold containers, which have their own users.
@@ -104,6 +96,11 @@ mod tests {
 
     #[test]
     fn reports_different_and_missing_users() {
+        let parse_passwd = |text| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, text).unwrap();
+            read_ids(&file).unwrap()
+        };
         let expected = parse_passwd("db:x:101:1\nmail:x:8:8\nweb:x:33:33");
         let accounts = Accounts {
             local: parse_passwd("+\ndb:x:102:1\ndb:x:101:1\nweb:x:33:33"),

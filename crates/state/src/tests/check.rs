@@ -94,6 +94,22 @@ fn without_a_state_volume_hidden_data_and_another_id_are_refused() {
 }
 
 #[test]
+fn an_account_keeps_its_id_unless_the_volume_stores_another_than_the_configured_one() {
+    let node = Node::new();
+    let spec = Spec {
+        uids: [("root".into(), 31000)].into(),
+        ..node.spec("old")
+    };
+    node.accepts("boot", &spec);
+
+    let active = "host/etc/hotspare/state/default.json";
+    node.write(active, r#"{"uids":{"root":31000}}"#);
+    node.accepts("boot", &spec);
+    node.write(active, r#"{"uids":{"root":993}}"#);
+    node.refuses("boot", &spec, "users.users.root.uid = 993;");
+}
+
+#[test]
 fn an_id_is_not_given_to_a_second_account() {
     let node = Node::new();
     let spec = Spec {

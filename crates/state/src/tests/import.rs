@@ -1,6 +1,7 @@
 //! The import of a local directory, and the checks before it.
 
 use super::*;
+use hotspare_daemon::id_map::IdMap;
 use std::os::unix::fs::PermissionsExt;
 
 impl Node {
@@ -22,6 +23,7 @@ impl Node {
             self.at(from).as_ref(),
             self.at("volume").as_ref(),
             to.as_ref(),
+            &IdMap::default(),
         )
     }
 }
@@ -50,6 +52,7 @@ fn what_is_unsafe_in_every_order_is_refused() {
     node.link("old/media", "../disk");
     let renumbered = Spec {
         uids: [("root".into(), 31000)].into(),
+        services: vec!["nfs-server.service".into()],
         ..node.spec("new")
     };
     for (spec, reason) in [
@@ -184,6 +187,7 @@ fn a_missing_directory_has_no_data_and_is_imported_empty() {
         node.at("missing").as_ref(),
         node.at("volume").as_ref(),
         to.as_ref(),
+        &IdMap::default(),
     )
     .unwrap();
     assert_eq!(fs::read_dir(to).unwrap().count(), 0);

@@ -156,6 +156,7 @@ fn a_refused_start_raises_no_version() {
     node.accepts("start", &node.generation("alpha", "1"));
     let spec = Spec {
         uids: [("root".into(), 31000)].into(),
+        services: vec!["nfs-server.service".into()],
         ..node.generation("alpha", "2")
     };
     node.refuses("start", &spec, "has the uid 0");
