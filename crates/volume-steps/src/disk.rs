@@ -12,7 +12,8 @@ use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};
 use hotspare_protocol::volume::{DiskFacts, MigrationRole};
 use hotspare_ui::format::bytes;
-use nix::sys::statfs::{TMPFS_MAGIC, statfs};
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, TMPFS_MAGIC, fstatfs, statfs};
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -140,6 +141,10 @@ pub fn allocate(path: &str, size: u64) -> Result {
             .truncate(false)
             .mode(0o600)
             .open(path)?;
+        // btrfs would otherwise need new space for every write. It accepts the flag only for an empty file.
+        if fstatfs(&file)?.filesystem_type() == BTRFS_SUPER_MAGIC && file.metadata()?.len() == 0 {
+            ioctl_setflags(&file, ioctl_getflags(&file)? | IFlags::NOCOW)?;
+        }
         nix::fcntl::posix_fallocate(&file, 0, size.try_into().map_err(io::Error::other)?)?;
         file.sync_all()
     };
