@@ -15,7 +15,7 @@ mod storage;
 mod unit;
 
 pub(crate) use program::read_head;
-pub use storage::print_head;
+pub use storage::{check_drivers, print_head};
 
 use super::Report;
 use super::properties::LoadedUnits;

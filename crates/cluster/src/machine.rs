@@ -2,6 +2,8 @@
 
 use hotspare_address::announce::is_answered;
 use hotspare_address::{interface_index, kernel_name};
+use hotspare_checks::Finding;
+use hotspare_checks::start::check_drivers;
 use hotspare_config::ProbeKind;
 use hotspare_config::parts::other_state_directory;
 use hotspare_config::{Address, Config, Group, Mount, Probe, Volume};
@@ -33,14 +35,16 @@ pub type Check = fn(&Change) -> Vec<String>;
 
 /// The checks of a NixOS switch. It may create units and interfaces, and derives mounts and sizes that a rollback
 /// must be able to restore.
-const BEFORE_SWITCH: &[Check] = &[backings, file_systems];
-pub const AFTER_SWITCH: &[Check] = &[missing_interfaces, addresses];
+const BEFORE_SWITCH: &[Check] = &[backings, file_systems, bind_sources];
+pub const AFTER_SWITCH: &[Check] = &[missing_interfaces, addresses, drivers];
 /// The checks that `push` adds to those of `setup`, which find missing units and interfaces.
 pub const PUSH: &[Check] = &[
     backings,
     file_systems,
     sizes,
     directories,
+    bind_sources,
+    drivers,
     addresses,
     missing_programs,
     failing_checks,
@@ -260,6 +264,17 @@ fn backings(change: &Change) -> Vec<String> {
     change.volumes().filter_map(problem).collect()
 }
 
+/// Finds the new volumes that could not be opened, which would fail the whole group.
+fn drivers(change: &Change) -> Vec<String> {
+    let is_new = |new: &&Volume| change.before.volumes.iter().all(|it| it.name != new.name);
+    let problem = |volume: &Volume| {
+        let Finding { text, next, .. } = check_drivers(volume).err()?;
+        Some(format!("volume {}: {text}; {next}", volume.name))
+    };
+    let new = change.after.volumes.iter().filter(is_new);
+    new.filter_map(problem).collect()
+}
+
 fn sizes(change: &Change) -> Vec<String> {
     let problem = |(old, new): (&Volume, &Volume)| {
         let length = new.backings.get(change.me)?.path.metadata().ok()?.len();
@@ -341,8 +356,17 @@ fn directories(change: &Change) -> Vec<String> {
                 format!("{unit} uses {place}, which would leave the volume; correct the path, or change and stop that unit first")
             }));
         }
+    }
+    lines
+}
+
+/// Finds the directories of a volume that would replace the one with the data.
+fn bind_sources(change: &Change) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (old, _) in change.volumes() {
         for bind in &old.stack.binds {
-            let Some(new) = group
+            let Some(new) = change
+                .after
                 .binds()
                 .find(|it| it.mount == bind.mount && it.source != bind.source)
             else {

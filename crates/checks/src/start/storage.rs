@@ -70,7 +70,8 @@ fn check_shared(group: &Group, device: &Path) -> Result<(), Finding> {
     }
 }
 
-fn check(group: &Group, volume: &Volume, me: &str) -> Result<(), Finding> {
+/// Fails if this machine lacks a driver or a program that opens `volume`.
+pub fn check_drivers(volume: &Volume) -> Result<(), Finding> {
     // A container cannot see which modules its host has.
     if !Path::new("/run/systemd/container").exists()
         && let Some(cause) = missing_driver(volume)
@@ -90,6 +91,11 @@ fn check(group: &Group, volume: &Volume, me: &str) -> Result<(), Finding> {
             ));
         }
     }
+    Ok(())
+}
+
+fn check(group: &Group, volume: &Volume, me: &str) -> Result<(), Finding> {
+    check_drivers(volume)?;
 
     // The replica reports missing storage itself.
     let Some(backing) = volume
@@ -113,7 +119,7 @@ fn check(group: &Group, volume: &Volume, me: &str) -> Result<(), Finding> {
             ));
         }
     }
-    let Some(key) = &stack.key_file else {
+    let Some(key) = &volume.stack.key_file else {
         return read_head(&backing.path, BLOCK_BYTES).map(drop);
     };
     test_key(key, &read_head(&backing.path, LUKS_HEADER_BYTES)?).map_err(|error| {
