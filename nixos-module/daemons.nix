@@ -29,7 +29,7 @@ let
   # With configFile, the node's roles are unknown here. All daemons start, and unneeded ones stay idle.
   isVoter =
     !topology.usesOptions || lib.elem topology.host (topology.voters ++ topology.previousVoters);
-  isCandidate = !topology.usesOptions || topology.localGroups != { };
+  isCandidate = !topology.usesOptions || cfg.isCandidate;
 
   daemon = startAtBoot: {
     wantedBy = lib.optional startAtBoot "multi-user.target";

@@ -17,7 +17,7 @@ rec {
       cfg.voterChange.previous;
 
   # The groups for which this node is a candidate.
-  localGroups = lib.filterAttrs (_: group: lib.elem host group.candidates) cfg.groups;
+  localGroups = lib.filterAttrs (_: group: group.isCandidate) cfg.groups;
   concatLocalGroups = f: lib.concatLists (lib.mapAttrsToList f localGroups);
   listedUnits = concatLocalGroups (_: group: group.services ++ group.standbyServices);
   moduleGroups = lib.optionalAttrs cfg.enable (

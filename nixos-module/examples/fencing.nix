@@ -1,6 +1,6 @@
 # Two nodes and a witness, with fencing by IPMI, by a switched PDU and by a custom command.
 # `hotspare-fence test` checks the devices without cutting power.
-{ config, lib, ... }:
+{ config, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -72,5 +72,5 @@
     };
   };
 
-  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
+  services.nginx.enable = config.services.hotspare.isCandidate;
 }

@@ -1,6 +1,6 @@
 # A cluster after `hotspare force`: two of three voters were lost, and beta has been reinstalled.
 # See docs/troubleshooting.md.
-{ config, lib, ... }:
+{ config, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -76,5 +76,5 @@
     };
   };
 
-  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
+  services.nginx.enable = config.services.hotspare.isCandidate;
 }

@@ -1,5 +1,5 @@
 # Two nodes and a witness on two networks, serving nginx on an IPv4 and an IPv6 address.
-{ config, lib, ... }:
+{ config, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -66,5 +66,5 @@
     };
   };
 
-  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
+  services.nginx.enable = config.services.hotspare.isCandidate;
 }

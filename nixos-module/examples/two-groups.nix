@@ -1,5 +1,5 @@
 # Each node is primary for one group and standby for the other. A third group is a lock for scripts.
-{ config, lib, ... }:
+{ config, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -59,5 +59,5 @@
     };
   };
 
-  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.web.candidates;
+  services.nginx.enable = config.services.hotspare.groups.web.isCandidate;
 }

@@ -1,5 +1,5 @@
 # Options that describe the cluster. They must be identical on all nodes.
-{ lib, ... }:
+{ config, lib, ... }:
 let
   inherit (lib) mkOption types;
   inherit (import ./types.nix lib)
@@ -72,7 +72,7 @@ in
       bootGrace = defaultsTo "10s" duration "Time to wait for the first heartbeat of a node.";
       disk = optional (types.strMatching "/[^[:space:]]+") "Shared disk of at least 1 MiB that serves as an additional heartbeat link. Initialise it once with {command}`hotspare-heartbeat format`.";
     };
-    groups = attrsOf (types.submodule (import ./group.nix lib)) ''
+    groups = attrsOf (types.submodule (import ./group.nix lib config.networking.hostName)) ''
       Groups of services, addresses and volumes that fail over together. The group `default` uses
       {file}`cluster-primary.target`; other groups use {file}`cluster-primary@NAME.target`.
       A group that has only candidates is a cluster-wide lock for scripts.'';

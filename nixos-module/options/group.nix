@@ -1,5 +1,5 @@
 # services.hotspare.groups.<name>
-lib:
+lib: host:
 let
   inherit (lib) types;
   inherit (import ./types.nix lib)
@@ -87,6 +87,13 @@ in
 {
   options = {
     candidates = required (types.listOf hostName) "Nodes that can become primary, in order of preference.";
+    isCandidate = lib.mkOption {
+      type = types.bool;
+      readOnly = true;
+      default = lib.elem host config.candidates;
+      defaultText = lib.literalMD "whether `candidates` has this machine's host name";
+      description = "Whether this machine is a candidate of the group. Use it to enable the group's services.";
+    };
     modules = example [ "immich" "redis.servers.shop" "worker.service" ] (
       listOf (types.strMatching "[^[:space:]]+") ''
         NixOS services that run only on the primary, named as in `services.NAME`, by the option of an instance, or by a unit.

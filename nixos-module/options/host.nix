@@ -1,5 +1,10 @@
 # Options that apply to this machine only.
-{ lib, pkgs, ... }:
+{
+  config,
+  lib,
+  pkgs,
+  ...
+}:
 let
   inherit (lib) mkOption types;
   inherit (import ./types.nix lib)
@@ -33,6 +38,13 @@ in
     unrelatedUnits = example [ "nginx.service" ] (
       listOf types.str "Units that run on this machine for its own purposes, although a group of other nodes lists the same name."
     );
+    isCandidate = mkOption {
+      type = types.bool;
+      readOnly = true;
+      default = lib.any (group: group.isCandidate) (lib.attrValues config.services.hotspare.groups);
+      defaultText = lib.literalMD "whether any group has `isCandidate`";
+      description = "Whether this machine is a candidate of any of {option}`groups`, even if hotspare is disabled. Use it to enable services everywhere but on a witness. The cluster options must not depend on it.";
+    };
     derived = mkOption {
       type = types.attrsOf types.anything;
       readOnly = true;

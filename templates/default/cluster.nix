@@ -8,7 +8,7 @@ let
 in
 {
   networking.firewall.allowedTCPPorts = [ 80 ];
-  services.nginx.enable = config.networking.hostName != "witness";
+  services.nginx.enable = config.services.hotspare.isCandidate;
 
   services.hotspare = {
     enable = true;
@@ -17,7 +17,7 @@ in
     # With agenix or sops-nix, name this node's decrypted key:
     # keyFile = config.age.secrets.hotspare.path;
 
-    # The static address of each machine.
+    # The host name and the static address of each machine.
     nodes = lib.mapAttrs node {
       alpha = "192.0.2.1";
       beta = "192.0.2.2";
@@ -25,6 +25,7 @@ in
     };
 
     groups.default = {
+      # The nodes that can run the service, in order of preference.
       candidates = [
         "alpha"
         "beta"

@@ -1,7 +1,7 @@
 {
-  inputs.nixpkgs.url = "github:NixOS/nixpkgs/nixos-unstable";
+  inputs.nixpkgs.url = "github:NixOS/nixpkgs/nixos-YY.MM"; # the release that your machines run
   inputs.hotspare.url = "git+file:///srv/git/hotspare"; # your clone
-  inputs.hotspare.inputs.nixpkgs.follows = "nixpkgs";
+  inputs.hotspare.inputs.nixpkgs.url = "github:NixOS/nixpkgs/nixos-unstable"; # builds only hotspare
 
   outputs =
     { nixpkgs, hotspare, ... }:
@@ -9,17 +9,18 @@
       inherit (nixpkgs) lib;
     in
     {
-      nixosConfigurations = lib.genAttrs [ "alpha" "beta" "witness" ] (
-        name:
+      # Each directory in hosts/ is a copy of a machine's /etc/nixos, and has that machine's host name.
+      nixosConfigurations = lib.mapAttrs (
+        name: _:
         lib.nixosSystem {
           modules = [
             hotspare.nixosModules.default
             ./cluster.nix
-            ./hosts/${name}/configuration.nix # a copy of the machine's /etc/nixos
-            { networking.hostName = name; }
+            ./hosts/${name}/configuration.nix
+            { networking.hostName = lib.mkDefault name; }
           ];
         }
-      );
+      ) (lib.filterAttrs (_: type: type == "directory") (builtins.readDir ./hosts));
 
       # `nix run .#keys -- alpha beta witness` creates the keys.
       apps = lib.mapAttrs (_: apps: { inherit (apps) keys; }) hotspare.apps;

@@ -6,6 +6,7 @@ let
     daemon
     derived
     expect
+    group
     messages
     on
     plain
@@ -89,6 +90,45 @@ let
   };
 in
 {
+  "a service is enabled only on the candidates" =
+    expect
+      [
+        [
+          true
+          true
+        ]
+        [
+          true
+          false
+        ]
+        [
+          false
+          false
+        ]
+      ]
+      (
+        map
+          (
+            host:
+            let
+              config = on host group (
+                { config, ... }: {
+                  services.notes.enable = config.services.hotspare.isCandidate;
+                  services.hotspare.groups.jobs.candidates = [ "alpha" ];
+                }
+              );
+            in
+            [
+              (config.systemd.services ? notes)
+              config.services.hotspare.groups.jobs.isCandidate
+            ]
+          )
+          [
+            "alpha"
+            "beta"
+            "witness"
+          ]
+      );
   "every unit outside the groups is reported" =
     contains "in no group: blobs.service, copy.service, hotspare-backup.service, inbox.socket, nginx.service, packaged.service, podman-db.service, vm@web.service." (
       messages (withModule neighbours)

@@ -54,13 +54,17 @@ def check_template(store: Store, hotspare: Path, check: Callable[[str], Abstract
     with check("the keys app writes no public key after a failure"):
         assert [keys("unreachable"), keys("--encrypt", "false | cat", "gamma"), keys("../gamma"), keys("--encrypt"), keys()] == [1, 1, 64, 64, 64]
         assert sorted(os.listdir(flake / "keys")) == [f"{node}.pub" for node in NODES]
-    with check("the template builds with those keys"):
-        for node in NODES:
+    with check("the template builds with those keys, and with the user's host names"):
+        names = {"alpha": "attic", "beta": "basement", "witness": "router"}
+        for example, node in names.items():
+            (flake / "cluster.nix").write_text((flake / "cluster.nix").read_text().replace(example, node))
+            (flake / f"keys/{example}.pub").rename(flake / f"keys/{node}.pub")
             (flake / f"hosts/{node}").mkdir(parents=True)
-            (flake / f"hosts/{node}/configuration.nix").write_text(f'{{ nixpkgs.hostPlatform = "{SYSTEM}"; }}\n')
-        text = (flake / "flake.nix").read_text()
-        (flake / "flake.nix").write_text(text.replace("git+file:///srv/git/hotspare", f"path:{store.source}"))
-        systems = store.build_all(flake, [f"nixosConfigurations.{node}.config.system.build.toplevel" for node in NODES])
+            (flake / f"hosts/{node}/configuration.nix").write_text(f'{{ nixpkgs.hostPlatform = "{SYSTEM}"; networking.hostName = "{node}"; }}\n')
+        (flake / "flake.nix").write_text(store.with_local_inputs((flake / "flake.nix").read_text()))
+        systems = store.build_all(flake, [f"nixosConfigurations.{node}.config.system.build.toplevel" for node in names.values()])
+        has_nginx = {system.split("-nixos-system-")[1]: (store.host_path(system) / "etc/systemd/system/nginx.service").is_symlink() for system in systems}
+        assert has_nginx == {"attic": True, "basement": True, "router": False}, has_nginx
         configuration = store.host_path(os.readlink(store.host_path(systems[0]) / "etc/hotspare/cluster.kdl")).read_text()
-        assert f'key="{(flake / "keys/witness.pub").read_text().strip()}"' in configuration, configuration
+        assert f'key="{(flake / "keys/router.pub").read_text().strip()}"' in configuration, configuration
         assert store.flake_command("eval", "--raw", f"path:{flake}#apps.{SYSTEM}.keys.program").endswith("-hotspare-keys")

@@ -1,7 +1,7 @@
 # A DNS server with BIND. See docs/guides/dns.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -1,7 +1,7 @@
 # A Docker Compose application. See docs/guides/docker-compose.md.
 { config, pkgs, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -1,7 +1,7 @@
 # An HAProxy pair, in which only the address moves. See docs/guides/haproxy.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

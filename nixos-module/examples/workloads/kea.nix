@@ -1,7 +1,7 @@
 # A Kea DHCP server. See docs/guides/kea.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -1,7 +1,7 @@
 # Apache, PHP and MariaDB. See docs/guides/lamp.md.
 { config, pkgs, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

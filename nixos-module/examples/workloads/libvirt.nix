@@ -1,7 +1,7 @@
 # A libvirt guest. See docs/guides/libvirt.md.
 { config, pkgs, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
   virsh = "${pkgs.libvirt}/bin/virsh";
   # The partition lets the gate kill the guest.
   domain = pkgs.writeText "guest.xml" ''

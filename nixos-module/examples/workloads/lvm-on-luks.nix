@@ -1,7 +1,7 @@
 # Two logical volumes on an encrypted, replicated volume. See docs/guides/lvm-on-luks.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -1,7 +1,7 @@
 # A mail server with Postfix and Dovecot. See docs/guides/mail.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -20,7 +20,7 @@
 
   networking.firewall.allowedTCPPorts = [ 3306 ];
   services.mysql = {
-    enable = config.networking.hostName != "witness";
+    enable = config.services.hotspare.isCandidate;
     package = pkgs.mariadb;
   };
 }

@@ -1,7 +1,7 @@
 # MariaDB on a replicated volume. See docs/guides/mariadb.md.
 { config, pkgs, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

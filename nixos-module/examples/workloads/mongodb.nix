@@ -1,7 +1,7 @@
 # MongoDB on a replicated volume. See docs/guides/mongodb.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

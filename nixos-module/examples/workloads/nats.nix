@@ -1,7 +1,7 @@
 # A NATS broker with persistent messages. See docs/guides/nats.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -1,7 +1,7 @@
 # An NFSv4 server whose clients keep their locks. See docs/guides/nfs.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -1,7 +1,7 @@
 # A web server with nginx. See docs/guides/nginx.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

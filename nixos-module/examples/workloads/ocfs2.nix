@@ -2,7 +2,7 @@
 # nixpkgs lacks ocfs2-tools, so you must package it, start o2cb and mount /srv/shared yourself.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
   groupFor = address: {
     outageBudget = "25s";
     checks = [

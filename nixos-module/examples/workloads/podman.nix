@@ -1,7 +1,7 @@
 # A Podman container. See docs/guides/podman.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -20,7 +20,7 @@
 
   networking.firewall.allowedTCPPorts = [ 5432 ];
   services.postgresql = {
-    enable = config.networking.hostName != "witness";
+    enable = config.services.hotspare.isCandidate;
     authentication = "host all all 192.0.2.0/24 scram-sha-256";
   };
 }

@@ -1,7 +1,7 @@
 # PostgreSQL on a replicated volume. See docs/guides/postgresql.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

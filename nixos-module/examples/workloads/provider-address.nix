@@ -24,5 +24,5 @@ in
   };
 
   networking.firewall.allowedTCPPorts = [ 80 ];
-  services.nginx.enable = config.networking.hostName != "witness";
+  services.nginx.enable = config.services.hotspare.isCandidate;
 }

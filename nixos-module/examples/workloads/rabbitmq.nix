@@ -1,7 +1,7 @@
 # RabbitMQ on a volume. See docs/guides/rabbitmq.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

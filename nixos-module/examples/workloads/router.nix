@@ -1,7 +1,7 @@
 # A router pair with one address on the provider's network. See docs/guides/router.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

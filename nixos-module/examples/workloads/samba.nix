@@ -1,7 +1,7 @@
 # A Samba file server. See docs/guides/samba.md.
 { config, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -22,7 +22,7 @@
   services.redis = {
     package = pkgs.valkey;
     servers.shop = {
-      enable = config.networking.hostName != "witness";
+      enable = config.services.hotspare.isCandidate;
       port = 6379;
       bind = null;
       appendOnly = true;

@@ -1,7 +1,7 @@
 # A WireGuard endpoint. See docs/guides/wireguard.md.
 { config, lib, ... }:
 let
-  isCandidate = config.networking.hostName != "witness";
+  inherit (config.services.hotspare) isCandidate;
 in
 {
   imports = [ ./common.nix ];

@@ -125,11 +125,18 @@ class Store:
         """Builds the nodes of one of the flake's VM tests, and returns their systems by host name."""
         return {link.name: os.readlink(link) for link in self.host_path(self.build(f"legacyPackages.{SYSTEM}.tests.{name}")).iterdir()}
 
+    def with_local_inputs(self, flake: str) -> str:
+        """Points the text of a user's flake at this store's hotspare, and builds that with the model of nixpkgs."""
+        flake = flake.replace("git+file:///srv/git/hotspare", f"path:{self.source}")
+        return flake.replace("github:NixOS/nixpkgs/nixos-unstable", f"path:{self.nixpkgs}")
+
     def build_documented_flake(self, keys: dict[str, str], modules: list[str]) -> dict[str, str]:
         """Builds the flake of docs/nixos.md with these public keys and additional modules, and returns its systems by host name."""
         flake = self.work / "flake"
         (flake / "hosts").mkdir(parents=True, exist_ok=True)
-        text = documented("flake.nix").replace("git+file:///srv/git/hotspare", f"path:{self.source}")
+        text = self.with_local_inputs(documented("flake.nix"))
+        if "isCandidate" not in (self.source / "nixos-module/options/host.nix").read_text():  # 0.7.0 and older
+            text = text.replace("config.services.hotspare.isCandidate", 'name != "witness"')
         text = text.replace('genAttrs [ "alpha" "beta" "witness" ]', "genAttrs [ " + " ".join(f'"{host}"' for host in keys) + " ]")
         imports = " ".join(f"({module})" for module in modules)
         for host, key in keys.items():
