@@ -241,7 +241,7 @@ let
       skippedBy =
         job:
         let
-          sources = map normalize (state.backupSourcesOf job);
+          sources = state.backupSourcesOf job;
           isReached =
             path:
             lib.any (

@@ -7,6 +7,7 @@
     ./options/monitoring.nix
     ./analysis
     ./assertions.nix
+    ./backups.nix
     ./containers.nix
     ./coverage.nix
     ./daemons.nix

@@ -81,7 +81,11 @@ let
     grouped
     ++ cfg.notify.services
     ++ topology.concatLocalGroups (
-      name: group: group.standbyServices ++ group.exclude ++ groups.${name}.expected.excluded
+      name: group:
+      group.standbyServices
+      ++ group.exclude
+      ++ groups.${name}.expected.excluded
+      ++ groups.${name}.expected.hostJobs
     );
   unplaced = filter (unit: !exceptions.isHostLocal unit) (subtractLists placed inventory.workloads);
 

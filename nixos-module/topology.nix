@@ -55,6 +55,13 @@ rec {
     ) cfg.groups
   );
   localVolumes = lib.filter (volume: localGroups ? ${volume.group}) volumes;
+  # The files, as opposed to devices, in which this node keeps its replicas.
+  backingFiles = lib.filter (path: path != null && !lib.hasPrefix "/dev/" path) (
+    lib.concatMap (volume: [
+      (volume.backings.${host} or volume.backing)
+      volume.metadata
+    ]) localVolumes
+  );
 
   # As in hotspare itself, volumes without a port take the lowest ports that no volume names explicitly.
   unpinnedVolumes = lib.filter (volume: volume.port == null) volumes;

@@ -107,17 +107,22 @@ let
       others = filter (
         unit: inventory.isService unit && !exceptions.isContainer unit && !exceptions.isInfrastructure unit
       ) (lib.subtractLists (members.units ++ outside) inventory.concrete);
-      readers = lib.optionals (members.units != [ ]) (filter found.usesState others);
+      hostJobs =
+        filter found.backsUpHost others
+        ++ lib.optionals (group.volumes != { }) (state.imageJobsAmong others);
+      movable = lib.subtractLists hostJobs others;
+      readers = lib.optionals (members.units != [ ]) (filter found.usesState movable);
       isJob =
         unit: exceptions.isBackup unit || lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit);
       backsUpDump = state.backsUpDumpOf (members.services ++ filter isJob readers);
-      jobs = sortedSet (filter isJob readers ++ filter backsUpDump others);
+      jobs = sortedSet (filter isJob readers ++ filter backsUpDump movable);
       units = sortedSet (members.units ++ jobs ++ concatMap inventory.triggeredBy jobs);
       offStorage = filter (path: !isWithinAny (topology.mountPointsOf group) path);
     in
     {
       inherit
         excluded
+        hostJobs
         members
         units
         ;

@@ -159,14 +159,40 @@ rec {
     lib.attrValues (config.security.acme.certs or { })
   )) (lib.filter isAcme inventory.concrete);
 
-  backupSources =
-    serviceKeys "restic-backups-" (job: job.paths) (services.restic.backups or { })
-    // serviceKeys "borgbackup-job-" (job: job.paths) (services.borgbackup.jobs or { })
-    // {
-      "mysql-backup.service" = [ services.mysql.dataDir ];
-    };
-
-  isArchiver = matches "(restic-backups|borgbackup-job)-.*";
+  # The jobs that archive files, with the paths that they read and skip, and the option that lists the latter.
+  archivers =
+    let
+      job = unit: sourcesKey: excludesKey: option: settings: {
+        unit = "${unit}.service";
+        sources = lib.filter lib.isString (lib.toList (settings.${sourcesKey} or [ ]));
+        excludes = settings.${excludesKey} or [ ];
+        excludeOption = "services.${option}.${excludesKey}";
+      };
+      each =
+        option: jobNamed:
+        lib.mapAttrsToList (name: jobNamed name "${option}.${lib.strings.escapeNixString name}");
+      ifEnabled = module: lib.optionals (services.${module}.enable or false);
+      borgmatic = job "borgmatic" "source_directories" "exclude_patterns";
+    in
+    each "restic.backups" (name: job "restic-backups-${name}" "paths" "exclude") (
+      services.restic.backups or { }
+    )
+    ++ each "borgbackup.jobs" (name: job "borgbackup-job-${name}" "paths" "exclude") (
+      services.borgbackup.jobs or { }
+    )
+    ++ ifEnabled "borgmatic" (
+      [ (borgmatic "borgmatic.settings" services.borgmatic.settings) ]
+      ++ each "borgmatic.configurations" (_: borgmatic) services.borgmatic.configurations
+    )
+    # Its `include` takes precedence over `exclude`.
+    ++ ifEnabled "duplicity" (
+      lib.optional (services.duplicity.include == [ ]) (
+        job "duplicity" "root" "exclude" "duplicity" services.duplicity
+      )
+    );
+  isArchiver = name: lib.any (job: job.unit == name) archivers;
+  # What else a backup job reads.
+  backupSources."mysql-backup.service" = [ services.mysql.dataDir ];
   # The backup jobs that do not cross mount points, with the option that lists their paths.
   oneFileSystemJobs =
     let

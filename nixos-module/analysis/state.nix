@@ -86,10 +86,22 @@ let
         concatMap pathsIn (settings.ofUnit unit)
     );
   # Keeps the part of each path before any wildcard.
+  sourcesOf =
+    job:
+    map (source: normalize (builtins.match "([^*?[]*)/.*" "${source}/")) (
+      filter (lib.hasPrefix "/") job.sources
+    );
   backupSourcesOf =
     unit:
-    map (source: toString (builtins.match "([^*?[]*)/.*" "${source}/")) (
-      filter lib.isString (lib.toList (exceptions.backupSources.${unit} or [ ]))
+    concatMap sourcesOf (filter (job: job.unit == unit) exceptions.archivers)
+    ++ map toString (exceptions.backupSources.${unit} or [ ]);
+  isDump = matches ".*(backup|dump).*";
+  # A file is also visible in the source of a bind mount, such as impermanence's.
+  namesOf =
+    path:
+    [ path ]
+    ++ map (it: normalize "${it.what}/${lib.removePrefix it.where path}") (
+      filter (it: isWithin it.where path && lib.hasPrefix "/" it.what && !isWithin "/dev" it.what) mounts
     );
   intersects = paths: lib.any (path: isWithinAny paths path || lib.any (isWithin path) paths);
   # systemd lets such a unit write only to the directories that its settings name.
@@ -122,8 +134,21 @@ in
     hostTrees
     isConfined
     isShared
+    namesOf
+    sourcesOf
     withAliases
     ;
+
+  # The jobs that save an image of a volume, which every candidate should do, and the jobs that archive these images.
+  imageJobsAmong =
+    units:
+    let
+      savers = filter (
+        unit: lib.any (it: lib.hasInfix "hotspare volume backup" it.text) (settings.commandsOf unit)
+      ) units;
+      images = concatMap mentionedBy savers;
+    in
+    savers ++ filter (unit: lib.any (isWithinAny (backupSourcesOf unit)) images) units;
 
   # The mounts that something other than these units activates. An enabled unit does so at boot, despite its gate.
   mountsBeside =
@@ -155,7 +180,7 @@ in
   backsUpDumpOf =
     units:
     let
-      dumps = filter (matches ".*(backup|dump).*") (
+      dumps = filter isDump (
         concatMap (unit: accessedBy unit ++ mentionedBy unit) (
           filter (unit: !exceptions.isArchiver unit && !exceptions.isContainer unit) units
         )
@@ -313,6 +338,20 @@ in
     in
     {
       inherit directories usesState;
+      # Tests whether a job archives files of the host itself, which a standby needs to have saved too.
+      backsUpHost =
+        unit:
+        exceptions.isArchiver unit
+        && !overlap userNames (setting "User" unit)
+        && lib.any (
+          source:
+          isShared source
+          || elem source [
+            "/"
+            "/etc"
+          ]
+          || durable [ source ] != [ ] && !isDump source && !intersects used [ source ]
+        ) (backupSourcesOf unit);
       # Includes nested directories, such as PostgreSQL's for its major version.
       layout = sortedSet (wanted declared ++ directories);
       isMentionedIn = text: lib.any (path: lib.hasInfix path text) used;

@@ -57,6 +57,7 @@ in
     }
     // import ./analysis.nix { inherit evaluate lib; }
     // import ./versions.nix { inherit evaluate lib; }
+    // import ./host.nix { inherit evaluate lib; }
     // import ./per-host.nix { inherit evaluate lib; }
     // import ./placement.nix { inherit evaluate lib; };
   options = lib.filter (option: !(option.internal or false)) (

@@ -13,6 +13,8 @@ pkgs: {
       "cron.service"
       "restic-backups-dump.service"
       "restic-backups-dump.timer"
+      "restic-backups-glob.service"
+      "restic-backups-glob.timer"
     ];
     messages = [
       "/home/alice, /pool/docs"
@@ -47,6 +49,50 @@ pkgs: {
               backupPrepareCommand = "dump";
             };
           };
+    };
+  };
+  host-backups = {
+    group = {
+      modules = [ "mosquitto" ];
+      volumes.data.size = "1GiB";
+    };
+    state = [ "mosquitto" ];
+    local = [
+      "borgbackup-job-all.service"
+      "borgbackup-job-all.timer"
+      "borgmatic.service"
+      "borgmatic.timer"
+      "duplicity.service"
+      "duplicity.timer"
+    ];
+    messages = map (option: ''services.${option} = [ "/var/lib/hotspare-replicate/data.img" ];'') [
+      ''borgbackup.jobs."all".exclude''
+      "borgmatic.settings.exclude_patterns"
+      "duplicity.exclude"
+    ];
+    config.services = {
+      mosquitto.enable = true;
+      borgbackup.jobs.all = {
+        paths = "/var/lib";
+        repo = "backup@192.0.2.60:.";
+        encryption.mode = "none";
+      };
+      borgmatic = {
+        enable = true;
+        settings = {
+          source_directories = [ "/var" ];
+          repositories = [
+            {
+              path = "/mnt/backup";
+              label = "disk";
+            }
+          ];
+        };
+      };
+      duplicity = {
+        enable = true;
+        targetUrl = "sftp://192.0.2.60/backup";
+      };
     };
   };
   bystanders = {
@@ -86,7 +132,11 @@ pkgs: {
   dumps = {
     modules = [ "mysql" ];
     state = [ "mysql" ];
-    local = [ "hedgedoc.service" ];
+    local = [
+      "hedgedoc.service"
+      "restic-backups-root.service"
+      "restic-backups-root.timer"
+    ];
     messages = [
       "in no group: hedgedoc.service."
       ''services.restic.backups."root".paths = [ "/var/lib/mysql" ];''

@@ -35,6 +35,7 @@ let
           ./services/databases/redis.nix
           ./services/oci-containers.nix
           ./services/others.nix
+          ./services/restic.nix
           ./services/web-servers/nginx.nix
           ({ config, ... }: { _module.args.pkgs = pkgsFor config; })
         ];

@@ -1,0 +1,148 @@
+# Unit tests of what belongs to each host: its backup jobs, its infrastructure and its file systems.
+{ evaluate, lib }:
+let
+  inherit (import ./fixtures.nix { inherit evaluate lib; })
+    contains
+    derived
+    expect
+    messages
+    withGroup
+    withModule
+    ;
+  withFile = withGroup { volumes.data.size = "1GiB"; };
+  restic = job: { services.restic.backups.job = job; };
+  moves = config: lib.elem "restic-backups-job.timer" (derived config).units;
+  outcomeFor =
+    paths:
+    let
+      config = withModule (restic {
+        inherit paths;
+      });
+    in
+    [
+      (moves config)
+      (messages config)
+    ];
+  image = "/var/lib/hotspare-replicate/data.img";
+  imageTimer = {
+    systemd.services.image.serviceConfig.ExecStart =
+      "/run/current-system/sw/bin/hotspare volume backup data --to /var/lib/backup.img";
+    systemd.timers.image.wantedBy = [ "timers.target" ];
+  };
+in
+{
+  "a host's backup job stays on each host without a warning" =
+    expect
+      (builtins.genList (_: [
+        false
+        ""
+      ]) 5)
+      (
+        map outcomeFor [
+          [ "/" ]
+          [ "/var/lib/" ]
+          [ "/home/alice" ]
+          [
+            "/var/lib/notes"
+            "/etc"
+          ]
+          [
+            "/var/lib/notes"
+            "/home/alice"
+          ]
+        ]
+      );
+  "a backup job for the group's data moves with it" =
+    expect
+      (builtins.genList (_: [
+        true
+        ""
+      ]) 4)
+      (
+        map outcomeFor [
+          [ "/var/lib/notes" ]
+          [ "/var/lib/notes-index" ]
+          [ "/srv/hotspare" ]
+          [
+            "/var/lib/notes/uploads"
+            "/etc/notes"
+            "/tmp/dump"
+          ]
+        ]
+      );
+  "a backup job for an unknown dump is reported" =
+    contains "in no group: restic-backups-job.service."
+      (
+        messages (
+          withModule (restic {
+            paths = [ "/srv/dumps" ];
+          })
+        )
+      );
+  "a host's backup job moves if the group names it" = expect true (
+    moves (
+      withGroup
+        {
+          modules = [
+            "notes"
+            "restic.backups.job"
+          ];
+        }
+        (restic {
+          paths = [ "/" ];
+        })
+    )
+  );
+  "a backup of the backing file is reported" =
+    contains ''services.restic.backups."job".exclude = [ "${image}" ];''
+      (
+        messages (
+          withFile (restic {
+            paths = [ "/var/lib" ];
+            exclude = [
+              "/var/cache"
+              "*"
+            ];
+          })
+        )
+      );
+  "a backup of the backing file's persistent directory is reported" =
+    contains ''exclude = [ "/persist${image}" ];''
+      (
+        messages (withFile {
+          imports = [ (restic { paths = [ "/persist" ]; }) ];
+          fileSystems."/var/lib/hotspare-replicate".device = "/persist/var/lib/hotspare-replicate";
+        })
+      );
+  "excluding the backing file or its directory ends the warning" = expect [ "" "" ] (
+    map
+      (
+        pattern:
+        messages (
+          withFile (restic {
+            paths = [ "/" ];
+            exclude = [ pattern ];
+          })
+        )
+      )
+      [
+        image
+        "pp:var/lib/hotspare-replicate/*"
+      ]
+  );
+  "the manual's backup timer and its archiver stay on each host without a warning" =
+    let
+      config = withFile {
+        imports = [
+          imageTimer
+          (restic { paths = [ "/var/lib/backup.img" ]; })
+        ];
+      };
+    in
+    expect
+      [
+        (derived (withFile { })).units
+        ""
+      ]
+      [ (derived config).units (messages config) ];
+}
