@@ -15,6 +15,7 @@ let
     isWithin
     isWithinAny
     matches
+    namesWhere
     nixList
     normalize
     overlap
@@ -126,9 +127,6 @@ let
       inherit (expected) members;
       hasStorage = topology.mountPointsOf group != [ ];
       mounts = topology.mountPointsOf group ++ lib.attrNames binds;
-      stateOption = "${option}.state.${
-        lib.strings.escapeNixString (lib.head (group.modules ++ namesFor group.services))
-      }";
       addModules = units: "${option}.modules = ${nixList (namesFor units)};";
       exclude = values: "${option}.exclude = ${nixList values};";
 
@@ -197,6 +195,13 @@ let
           names = modules ++ units;
           outside = subtractLists units (members.units ++ inventory.concrete);
         };
+      stateOf =
+        module: services:
+        state.find {
+          members = aloneWith (intersect group.modules [ module ]) services;
+          added = [ ];
+          excluded = [ ];
+        };
       hasUnknownState =
         module: services:
         let
@@ -214,11 +219,7 @@ let
         (daemons != [ ] || elem module group.modules || overlap services members.requested)
         && !overlap (lib.attrNames group.state ++ exceptions.stateless) (concatMap namesOf services)
         && !lib.all state.isConfined (if daemons == [ ] then services else daemons)
-        && (state.find {
-          members = aloneWith (intersect group.modules [ module ]) services;
-          added = [ ];
-          excluded = [ ];
-        }).isEmpty;
+        && (stateOf module services).isEmpty;
       # A unit without a module of its own, such as a PHP pool, is judged with the entry that selects it.
       ownerOf =
         unit:
@@ -229,6 +230,22 @@ let
           ++ [ (inventory.nameFor unit) ]
         );
       servicesByOwner = builtins.groupBy ownerOf derived.members.services;
+      # An import stops the services of the entry that lists a directory, so each path goes to a module that uses it.
+      addState =
+        paths:
+        let
+          referred = lib.mapAttrs (module: services: (stateOf module services).uncertain) servicesByOwner;
+          userOf =
+            path:
+            lib.head (
+              namesWhere (lib.any (isWithin path)) referred ++ group.modules ++ namesFor group.services
+            );
+        in
+        toString (
+          lib.mapAttrsToList (
+            module: own: "${option}.state.${lib.strings.escapeNixString module} = ${nixList own};"
+          ) (builtins.groupBy userOf paths)
+        );
       # The service of such a socket, timer or path comes from a package.
       startsOpaqueService = unit: !lib.all inventory.exists (inventory.triggers unit);
       unknown =
@@ -377,7 +394,7 @@ let
           ${option}: its services refer to ${commas paths}, which each node has for itself.
           To replicate them, add these paths, or the directories of those that are files: ${
             lib.optionalString (group.modules == [ ]) "${addModules group.services} "
-          }${stateOption} = ${nixList paths};${lib.optionalString (lib.any (lib.hasInfix " ") paths) "\nA mount point cannot contain spaces, so rename such a directory or add its parent instead."}
+          }${addState paths}${lib.optionalString (lib.any (lib.hasInfix " ") paths) "\nA mount point cannot contain spaces, so rename such a directory or add its parent instead."}
           If you provide them on every node, as with secrets, or they hold no data, add: ${exclude paths}'')
         ++ ifAny treesAboveState (trees: ''
           ${option} would store ${commas (lib.attrNames binds)} inside ${commas trees}, which a service shares or whose permissions it changes recursively.

@@ -68,15 +68,26 @@ let
     )
   );
 
+  # The pattern for these modules of a directory, each of which is a file or a directory.
+  modulesIn =
+    directory: names: "${directory}/(${lib.concatStringsSep "|" (words names)})([.]nix|/.*)?";
+  vpnModules = modulesIn "services/networking" ''
+    cjdns cloudflare-warp easytier ivpn libreswan mullvad-vpn mycelium nebula netbird netclient openconnect openvpn
+    rosenpass strongswan strongswan-swanctl tailscale tinc twingate wg-quick wgautomesh wireguard wireguard-networkd
+    yggdrasil zerotierone'';
   baseModules = [
     "(config|hardware|misc|programs|security|system|tasks|testing)/.*"
     "services/(desktops|display-managers|hardware|system|ttys|x11)/.*"
-    "services/logging/logrotate[.]nix"
-    "services/misc/(fstrim|nix-gc|nix-optimise)[.]nix"
-    "services/monitoring/smartd[.]nix"
-    "services/networking/(dhcpcd|firewall.*|iwd|lldpd|modemmanager|networkmanager|nftables|ntp/.*|rpcbind|ssh/sshd|wpa_supplicant)[.]nix"
-    "services/security/(fail2ban|sshguard)[.]nix"
-    "virtualisation/.*-guest.*"
+    "virtualisation/(.*-(agent|guest).*|(openvswitch|waagent)[.]nix)"
+    vpnModules
+    (modulesIn "services/backup" "btrbk sanoid snapraid syncoid zfs-replication znapzend zrepl")
+    (modulesIn "services/logging" "journalbeat journalwatch logcheck logrotate rsyslogd syslog-ng syslogd ulogd")
+    (modulesIn "services/misc" "fstrim nix-gc nix-optimise snapper sssd")
+    (modulesIn "services/monitoring" ".*-agent alloy apcupsd cadvisor cockpit collectd fluent-bit glances netdata smartd snmpd sysstat telegraf tuptime ups vnstat watchdogd")
+    (modulesIn "services/networking" ''
+      avahi-daemon connman dhcpcd ferm fireqos firewall.* ifstate iscsi/(root-)?initiator iwd lldpd modemmanager mstpd multipath
+      networkd-dispatcher networkmanager nftables ntp rdnssd rpcbind shorewall6? ssh/sshd wpa_supplicant'')
+    (modulesIn "services/security" "crowdsec.* fail2ban haveged jitterentropy-rngd opensnitch reaction sshguard usbguard")
   ];
 in
 rec {

@@ -22,7 +22,7 @@ let
     ++ lib.subtractLists [ "/" ] (map (it: it.mountPoint) fileSystems);
 
   # The settings and the directives of web servers whose arguments are paths of URLs.
-  isUrlKey = matches ".*(ur[il]s?|endpoints?|routes?|(context|http|metrics|telemetry|cookie|url).?path|(path|route|url).?prefix|context.?root)|locations|tryfiles|index|return";
+  isUrlKey = matches ".*(ur[il]s?|endpoints?|routes?|(context|http|metrics|telemetry|cookie|url).?path|(path|route|url).?prefix|context.?root)|locations|prefixes|rule|tryfiles|index|return";
   isUrlLine = matches "[[:space:]]*(location|rewrite|return|try_files|error_page|auth_request|handle|handle_path|route|redir|respond|reverse_proxy|uri|acl|ProxyPass[[:alpha:]]*|Rewrite[[:alpha:]]*|<Location)[[:space:]][^{;]*[{;]?[[:space:]]*";
   # A short option can be attached to its argument, as in -d/srv/data.
   withoutOption =
@@ -31,13 +31,19 @@ let
       argument = builtins.match "-[[:alpha:]]+(/.*)" word;
     in
     if argument == null then word else lib.head argument;
+  # In these URLs, the path is the name of a database on the local server.
+  withoutDatabases =
+    text:
+    toString (
+      splitOn "(ecto|mariadb|mongodb|mysql2?|pgsql|postgis|postgres|postgresql|rediss?)([+][[:alnum:]_]+)?:///[[:alnum:]_-]+([^[:alnum:]_./-]|$)" text
+    );
   # Two slashes start the host of a URL, and three start its path.
   tokensOf =
     text:
     filter (matches "[-+]?(/|///+)[^/^].*") (
       map withoutOption (
         splitOn "[][:space:]'\"`=:,;(<>?|&\\[]+|[)]+([^/]|$)" (
-          lib.replaceStrings [ "</" "{/" ] [ " " " /" ] text
+          lib.replaceStrings [ "</" "{/" ] [ " " " /" ] (withoutDatabases text)
         )
       )
     );

@@ -3,6 +3,7 @@
 let
   inherit (import ./fixtures.nix { inherit evaluate lib; })
     contains
+    daemon
     derived
     expect
     messages
@@ -29,8 +30,37 @@ let
       "/run/current-system/sw/bin/hotspare volume backup data --to /var/lib/backup.img";
     systemd.timers.image.wantedBy = [ "timers.target" ];
   };
+  # A unit as a module of nixpkgs defines it.
+  unitIn = file: name: unit: { modulesPath, ... }: {
+    _file = "${modulesPath}/services/${file}";
+    systemd.services.${name} = daemon unit;
+  };
+  tailscale = unitIn "networking/tailscale.nix" "tailscaled" { };
 in
 {
+  "a host's VPN, firewall and agents are not proposed for failover" =
+    contains "in no group: headscale.service."
+      (
+        messages (withModule {
+          imports = [
+            tailscale
+            (unitIn "networking/firewalld" "firewalld" { })
+            (unitIn "monitoring/beszel-agent.nix" "beszel-agent" { })
+            (unitIn "networking/headscale.nix" "headscale" { })
+          ];
+        })
+      );
+  "a VPN moves if the group names it" = contains "tailscaled.service" (
+    toString
+      (derived (
+        withGroup {
+          modules = [
+            "notes"
+            "tailscaled.service"
+          ];
+        } tailscale
+      )).units
+  );
   "a host's backup job stays on each host without a warning" =
     expect
       (builtins.genList (_: [

@@ -223,6 +223,26 @@ in
         path = "/srv/certificates";
         extra = "store /srv/passwords";
       });
+  "a path beside a database's URL is reported" =
+    contains "refer to /pool/a, /pool/b, which"
+      (withSettings {
+        arguments = "postgresql:///notes?sslkey=/pool/a mysql:///notes /pool/b";
+      });
+  "a path is proposed for the module that uses it" = contains ''state."notes" = [ "/srv/books" ];'' (
+    messages (
+      withGroup
+        {
+          modules = [
+            "nginx"
+            "notes"
+          ];
+        }
+        {
+          services.nginx.enable = true;
+          services.notes.settings.library = "/srv/books";
+        }
+    )
+  );
   "a path that is the first word of another is reported" =
     contains "/srv/Photos, /srv/Photos Archive,"
       (withSettings {
@@ -232,6 +252,9 @@ in
   "URLs and the host's own trees are not reported" = expect "" (withSettings {
     base_url = "/notes";
     upstream = "https://example.org/api";
+    database = "postgresql:///notes";
+    arguments = "--db=postgresql+psycopg2:///notes?host=/run/postgresql --cache redis:///0";
+    rule = "Host(`example.org`) && PathPrefix(`/api`)";
     password_file = "/run/secrets/notes";
     extra = "location /api {\n}\n</Directory>";
   });

@@ -1,5 +1,23 @@
 # Further services of nixpkgs, in the format of services.nix.
 {
+  host-infrastructure = {
+    modules = [ "mosquitto" ];
+    state = [ "mosquitto" ];
+    local = [
+      "firewalld.service"
+      "tailscaled.service"
+      "wg-quick-wg0.service"
+    ];
+    config = {
+      networking.nftables.enable = true;
+      networking.wg-quick.interfaces.wg0.privateKeyFile = "/run/secrets/wg0";
+      services = {
+        firewalld.enable = true;
+        mosquitto.enable = true;
+        tailscale.enable = true;
+      };
+    };
+  };
   audiobookshelf = {
     modules = [ "audiobookshelf" ];
     state = [ "audiobookshelf" ];
