@@ -46,6 +46,8 @@ let
     inventory.bootTargets ++ topology.listedUnits
   );
 
+  removeMounts = "Move the data and remove these entries from fileSystems or systemd.mounts. With impermanence, persist the parent directory instead, which leaves the data in place for the import.";
+
   unusedOptions =
     name: group:
     optional (group.state != { } || group.importFrom != null) ''
@@ -97,8 +99,9 @@ let
           Set ${option}.stateVolume to another volume or to null. If the service does not write to it, add: ${option}.exclude = ${nixList [ device ]};''
     ++ ifAny (filter (isWithinAny bound) bootMounts) (paths: ''
       ${option} would hide the file systems at ${commas paths}.
-      Move their data and remove them from fileSystems or systemd.mounts, or add: ${option}.exclude = ${
-        nixList (filter (path: lib.any (isWithin path) paths) bound)
+      ${removeMounts}
+      If each node may have its own, add: ${option}.exclude = ${
+        nixList (sortedSet (filter (path: lib.any (isWithin path) paths) bound))
       };'')
     ++
       ifAny
@@ -357,7 +360,8 @@ let
             ))
             (paths: ''
               ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
-              Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
+              ${removeMounts}
+              If each node may have its own, add: ${exclude paths}'')
         ++
           ifAny (filter (isWithinAny (topology.mountPointsOf group)) hotspareAnalysis.replicaDirectories)
             (paths: ''

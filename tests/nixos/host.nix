@@ -36,8 +36,49 @@ let
     systemd.services.${name} = daemon unit;
   };
   tailscale = unitIn "networking/tailscale.nix" "tailscaled" { };
+  tmpfsRoot.fileSystems."/".fsType = "tmpfs";
+  persisted = { config, ... }: {
+    imports = [ tmpfsRoot ];
+    fileSystems = lib.genAttrs config.services.hotspare.persistence.directories (path: {
+      device = "/persist${path}";
+      options = [ "bind" ];
+    });
+  };
+  readOnlyEtc.system.etc.overlay = {
+    enable = true;
+    mutable = false;
+  };
 in
 {
+  "a backing file in memory is refused" = contains "the file system of ${image} is in memory" (
+    messages (withFile tmpfsRoot)
+  );
+  "state in memory is reported" =
+    contains "a reboot erases /etc/systemd/system.control, /var/lib/hotspare," (
+      messages (withModule tmpfsRoot)
+    );
+  "the persistent directories hold the default backing file" = expect "" (
+    messages (withFile persisted)
+  );
+  "a key in a read-only /etc is refused" = contains "node.key cannot exist" (
+    messages (withModule readOnlyEtc)
+  );
+  "a read-only /etc has the mount point for the persistent drop-ins" =
+    let
+      config = withFile {
+        imports = [
+          persisted
+          readOnlyEtc
+        ];
+        services.hotspare.keyFile = "/persist/node.key";
+      };
+    in
+    expect
+      [ "" true ]
+      [
+        (messages config)
+        (config.environment.etc ? "systemd/system.control/.keep")
+      ];
   "a host's VPN, firewall and agents are not proposed for failover" =
     contains "in no group: headscale.service."
       (

@@ -98,6 +98,8 @@ in
       { name, ... }: {
         options.mountPoint = option types.str name;
         options.device = option types.str "";
+        options.fsType = option types.str "auto";
+        options.options = strings;
       }
     );
     nixpkgs.hostPlatform = lib.mkOption { type = types.str; };
@@ -109,6 +111,9 @@ in
       options.text = option types.lines "";
     };
     system.build = option (types.lazyAttrsOf types.raw) { };
+    system.etc.overlay = lib.genAttrs [ "enable" "mutable" ] (
+      name: option types.bool (name == "mutable")
+    ); # evaluated only
     system.fsPackages = packages;
     system.preSwitchChecks = option (types.attrsOf types.str) { };
     system.stateVersion = option types.str "26.05";
