@@ -26,6 +26,7 @@
     ./state.nix
     ./storage.nix
     ./upgrade.nix
+    ./vpn.nix
     ./workloads.nix
   ];
 }

@@ -91,6 +91,7 @@ let
   ];
 in
 rec {
+  inherit vpnModules;
   # Units that a machine needs in any role. They join a group only if it names them.
   isInfrastructure =
     name:

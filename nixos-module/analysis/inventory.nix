@@ -228,12 +228,11 @@ rec {
     file:
     lib.hasPrefix "${toString modulesPath}/" file
     && !lib.hasPrefix "${toString modulesPath}/system/service/" file;
-  # Tests the location of a unit's module below nixos/modules.
-  isDefinedIn =
-    pattern: name:
-    lib.any (
-      file: isInNixpkgs file && matches pattern (lib.removePrefix "${toString modulesPath}/" file)
-    ) (filesOf name);
+  # These test the location of a file, or of a unit's module, below nixos/modules.
+  isModuleFile =
+    pattern: file:
+    isInNixpkgs file && matches pattern (lib.removePrefix "${toString modulesPath}/" file);
+  isDefinedIn = pattern: name: lib.any (isModuleFile pattern) (filesOf name);
   # Several unrelated modules can share one of these locations.
   isMixedFile = matches ".*(<unknown-file>|/flake[.]nix|/configuration[.]nix)";
   # The enabled modules in a file. A module with instances, such as Redis, has no `enable` option and is not included.

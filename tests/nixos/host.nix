@@ -91,6 +91,28 @@ in
           ];
         })
       );
+  "a shutdown stops a VPN after the daemons, unless that would be a cycle" =
+    expect [ "tailscaled.service" ]
+      (withGroup
+        {
+          modules = [
+            "notes"
+            "wg-quick-wg0.service"
+          ];
+        }
+        {
+          imports = [
+            tailscale
+            (unitIn "networking/wg-quick.nix" "wg-quick-wg0" { })
+            (unitIn "networking/netbird.nix" "netbird" { after = [ "notes.service" ]; })
+            (unitIn "networking/netbird.nix" "netbird-login" { after = [ "netbird.service" ]; })
+            (unitIn "networking/nebula.nix" "nebula" { after = [ "multi-user.target" ]; })
+          ];
+        }
+      ).systemd.targets.hotspare-vpn.after;
+  "a host without a VPN has no units for that" = expect false (
+    (withModule { }).systemd.services ? hotspare-vpn
+  );
   "a VPN moves if the group names it" = contains "tailscaled.service" (
     toString
       (derived (
