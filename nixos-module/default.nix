@@ -7,6 +7,7 @@
     ./options/monitoring.nix
     ./analysis
     ./assertions.nix
+    ./backups.nix
     ./containers.nix
     ./coverage.nix
     ./daemons.nix
@@ -25,6 +26,7 @@
     ./state.nix
     ./storage.nix
     ./upgrade.nix
+    ./vpn.nix
     ./workloads.nix
   ];
 }

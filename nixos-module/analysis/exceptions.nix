@@ -68,18 +68,30 @@ let
     )
   );
 
+  # The pattern for these modules of a directory, each of which is a file or a directory.
+  modulesIn =
+    directory: names: "${directory}/(${lib.concatStringsSep "|" (words names)})([.]nix|/.*)?";
+  vpnModules = modulesIn "services/networking" ''
+    cjdns cloudflare-warp easytier ivpn libreswan mullvad-vpn mycelium nebula netbird netclient openconnect openvpn
+    rosenpass strongswan strongswan-swanctl tailscale tinc twingate wg-quick wgautomesh wireguard wireguard-networkd
+    yggdrasil zerotierone'';
   baseModules = [
     "(config|hardware|misc|programs|security|system|tasks|testing)/.*"
     "services/(desktops|display-managers|hardware|system|ttys|x11)/.*"
-    "services/logging/logrotate[.]nix"
-    "services/misc/(fstrim|nix-gc|nix-optimise)[.]nix"
-    "services/monitoring/smartd[.]nix"
-    "services/networking/(dhcpcd|firewall.*|iwd|lldpd|modemmanager|networkmanager|nftables|ntp/.*|rpcbind|ssh/sshd|wpa_supplicant)[.]nix"
-    "services/security/(fail2ban|sshguard)[.]nix"
-    "virtualisation/.*-guest.*"
+    "virtualisation/(.*-(agent|guest).*|(openvswitch|waagent)[.]nix)"
+    vpnModules
+    (modulesIn "services/backup" "btrbk sanoid snapraid syncoid zfs-replication znapzend zrepl")
+    (modulesIn "services/logging" "journalbeat journalwatch logcheck logrotate rsyslogd syslog-ng syslogd ulogd")
+    (modulesIn "services/misc" "fstrim nix-gc nix-optimise snapper sssd")
+    (modulesIn "services/monitoring" ".*-agent alloy apcupsd cadvisor cockpit collectd fluent-bit glances netdata smartd snmpd sysstat telegraf tuptime ups vnstat watchdogd")
+    (modulesIn "services/networking" ''
+      avahi-daemon connman dhcpcd ferm fireqos firewall.* ifstate iscsi/(root-)?initiator iwd lldpd modemmanager mstpd multipath
+      networkd-dispatcher networkmanager nftables ntp rdnssd rpcbind shorewall6? ssh/sshd wpa_supplicant'')
+    (modulesIn "services/security" "crowdsec.* fail2ban haveged jitterentropy-rngd opensnitch reaction sshguard usbguard")
   ];
 in
 rec {
+  inherit vpnModules;
   # Units that a machine needs in any role. They join a group only if it names them.
   isInfrastructure =
     name:
@@ -159,14 +171,40 @@ rec {
     lib.attrValues (config.security.acme.certs or { })
   )) (lib.filter isAcme inventory.concrete);
 
-  backupSources =
-    serviceKeys "restic-backups-" (job: job.paths) (services.restic.backups or { })
-    // serviceKeys "borgbackup-job-" (job: job.paths) (services.borgbackup.jobs or { })
-    // {
-      "mysql-backup.service" = [ services.mysql.dataDir ];
-    };
-
-  isArchiver = matches "(restic-backups|borgbackup-job)-.*";
+  # The jobs that archive files, with the paths that they read and skip, and the option that lists the latter.
+  archivers =
+    let
+      job = unit: sourcesKey: excludesKey: option: settings: {
+        unit = "${unit}.service";
+        sources = lib.filter lib.isString (lib.toList (settings.${sourcesKey} or [ ]));
+        excludes = settings.${excludesKey} or [ ];
+        excludeOption = "services.${option}.${excludesKey}";
+      };
+      each =
+        option: jobNamed:
+        lib.mapAttrsToList (name: jobNamed name "${option}.${lib.strings.escapeNixString name}");
+      ifEnabled = module: lib.optionals (services.${module}.enable or false);
+      borgmatic = job "borgmatic" "source_directories" "exclude_patterns";
+    in
+    each "restic.backups" (name: job "restic-backups-${name}" "paths" "exclude") (
+      services.restic.backups or { }
+    )
+    ++ each "borgbackup.jobs" (name: job "borgbackup-job-${name}" "paths" "exclude") (
+      services.borgbackup.jobs or { }
+    )
+    ++ ifEnabled "borgmatic" (
+      [ (borgmatic "borgmatic.settings" services.borgmatic.settings) ]
+      ++ each "borgmatic.configurations" (_: borgmatic) services.borgmatic.configurations
+    )
+    # Its `include` takes precedence over `exclude`.
+    ++ ifEnabled "duplicity" (
+      lib.optional (services.duplicity.include == [ ]) (
+        job "duplicity" "root" "exclude" "duplicity" services.duplicity
+      )
+    );
+  isArchiver = name: lib.any (job: job.unit == name) archivers;
+  # What else a backup job reads.
+  backupSources."mysql-backup.service" = [ services.mysql.dataDir ];
   # The backup jobs that do not cross mount points, with the option that lists their paths.
   oneFileSystemJobs =
     let
