@@ -72,7 +72,7 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
         let fix = format!("add unit {unit:?} before it");
         if is_private {
             let text = format!("{unit} is started by {user} but does not stop with the group");
-            report.bad("unit", format!("{text}: {fix}"));
+            report.bad_about("unit", &unit, format!("{text}: {fix}"));
         } else {
             // Packages enable their services on every node.
             let text = format!("{user} depends on {unit}, which is enabled on every node");

@@ -147,8 +147,9 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
     for node in config.active_nodes().filter(|node| node.id != me.id) {
         for link in &node.links {
             if let Err(error) = resolver::lookup(link) {
-                report.bad(
+                report.bad_about(
                     "link",
+                    link,
                     format!("cannot resolve {link}, a link of {}: {error}", node.name),
                 );
             }
@@ -169,8 +170,9 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
                     ),
                 );
             } else {
-                report.bad(
+                report.bad_about(
                     "link",
+                    link,
                     format!("{text}; assign it or correct the configuration"),
                 );
             }
@@ -179,8 +181,9 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
 
         match hotspare_address::mtu(interface) {
             Some(mtu) if mtu < MTU_MIN => {
-                report.bad(
+                report.bad_about(
                     "link",
+                    link,
                     format!("{interface} ({link}) has an MTU of {mtu}; datagrams need {MTU_MIN}"),
                 );
             }
@@ -207,8 +210,9 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
         let net = address.net;
         let interface = address.interface_on(&me.name);
         if hotspare_address::interface_index(interface).is_err() {
-            report.bad(
+            report.bad_about(
                 "address",
+                net,
                 format!(
                     "{net}: interface {interface} does not exist; if it has a different \
                      name on this node, set interface=\"...\" node=\"{}\"",
@@ -222,8 +226,9 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             && !(Path::new(program).is_file()
                 && access(program.as_str(), AccessFlags::X_OK).is_ok())
         {
-            report.bad(
+            report.bad_about(
                 "address",
+                net,
                 format!(
                     "{net}: the attach program {program} is missing or not executable; \
                      install it on every candidate"

@@ -11,8 +11,9 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
     for unit in units.filter(|unit| group.hostname.is_some() && unit.ends_with(".service")) {
         if let Some(cause) = obstacle(&loaded.get(unit)) {
             let fix = "remove `hostname`, and set the name in the service's own configuration";
-            report.bad(
+            report.bad_about(
                 "unit",
+                unit,
                 format!(
                     "{unit} cannot take the host name of group {}: {cause}; {fix}",
                     group.name

@@ -72,6 +72,12 @@ impl Report {
     pub fn bad(&mut self, what: &str, text: impl Into<String>) {
         self.0.push(Finding::new(Grade::Bad, what, text, ""));
     }
+
+    /// Like [`Report::bad`], for a problem that `push` must recognise under another configuration.
+    fn bad_about(&mut self, what: &str, subject: impl ToString, text: String) {
+        let finding = Finding::bad(what, text, "");
+        self.0.push(finding.with_subject(&subject.to_string()));
+    }
 }
 
 /// Returns the problems of this node's configured units, to be shown when the configuration changes.
@@ -101,7 +107,9 @@ fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
         units::check_listed(&loaded, group, report);
         let members = &members[&group.name];
         for unit in members.keys() {
-            units::check_placement(unit, &loaded.get(unit), group, report);
+            report.check_unit(unit, |report| {
+                units::check_placement(unit, &loaded.get(unit), group, report);
+            });
         }
         dependencies::check_group(&loaded, group, members, report);
         hostname::check_group(&loaded, group, members, report);

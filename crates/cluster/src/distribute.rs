@@ -36,6 +36,8 @@ pub struct Rollout {
     /// The state of each node, in configuration order.
     pub nodes: Vec<(String, ConfigState)>,
     pub unreachable: Vec<String>,
+    /// The nodes that were declared lost, and take no configuration.
+    lost: Vec<String>,
     /// The subject and the text of a note that the nodes store before they change.
     pub note: Option<(String, String)>,
     /// Each function unlocks a node. So does the end of this process, or of its connection.
@@ -96,9 +98,11 @@ impl Rollout {
             .iter()
             .filter_map(|node| states.remove_entry(&node.name))
             .collect();
+        let names = config.nodes.iter().map(|node| node.name.clone());
         Ok(Rollout {
             nodes,
             unreachable,
+            lost: names.filter(|name| config.is_lost(name)).collect(),
             note: None,
             locks,
             hosts,
@@ -168,6 +172,12 @@ impl Rollout {
     /// Fails unless all nodes accept `text`. Changes nothing.
     pub fn check(&self, text: &str, options: RolloutOptions) -> Result<PortTest> {
         let config = parse(text)?;
+        if let Some(me) = self.lost.iter().find(|name| self.hosts.is_local(name)) {
+            refuse!(
+                "{me} was declared lost, and takes no configuration until it may rejoin\nSee \"Quorum is \
+                 permanently lost\" in troubleshooting.md."
+            );
+        }
         ensure_data_follows(&self.nodes, &config)?;
         login::register(&config);
 
@@ -268,7 +278,10 @@ impl Rollout {
             return Exit::Done;
         }
         if self.unreachable.is_empty() {
-            say!("applied on all nodes");
+            match self.lost.join(", ").as_str() {
+                "" => say!("applied on all nodes"),
+                lost => say!("applied on all nodes that are not lost; skipped: {lost}"),
+            }
             return Exit::Done;
         }
 
@@ -436,10 +449,20 @@ fn new_problems(hosts: &'static dyn Hosts, name: &str, before: &str, after: &str
         check(after)
     };
     if !problems.is_empty() && !before.is_empty() {
-        let existing = check(before);
-        problems.retain(|it| !existing.contains(it));
+        remove_known(&mut problems, &check(before));
     }
     problems
+}
+
+/// Removes one of `problems` for each that is `known`, so that a further problem of the same subject remains.
+fn remove_known(problems: &mut Vec<Finding>, known: &[Finding]) {
+    for old in known {
+        let is_same =
+            |it: &Finding| (&it.what, it.code, &it.subject) == (&old.what, old.code, &old.subject);
+        if let Some(at) = problems.iter().position(is_same) {
+            problems.remove(at);
+        }
+    }
 }
 
 /// Lists the problems that the configuration `text` would have on a node. A failed request is one of them.
@@ -453,7 +476,10 @@ pub fn problems_on(hosts: &'static dyn Hosts, name: &str, text: &str) -> Vec<Fin
 fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {
     let mut diffs: Vec<(String, Vec<&str>)> = Vec::new();
     for (name, state) in nodes {
-        let change = difference(&state.active, text);
+        let change = match state.active.is_empty() {
+            true => "  receives the configuration\n".into(),
+            false => difference(&state.active, text),
+        };
         match diffs.iter_mut().find(|(known, _)| *known == change) {
             Some((_, names)) => names.push(name),
             None => diffs.push((change, vec![name.as_str()])),
@@ -582,6 +608,19 @@ mod tests {
         assert!(ensure_data_follows(&[node("beta", 1)], &after).is_err());
         assert!(ensure_data_follows(&[node("alpha", 1), node("beta", 3)], &after).is_err());
         assert!(ensure_data_follows(&[node("alpha", 2), node("beta", 1)], &after).is_ok());
+    }
+
+    #[test]
+    fn a_known_problem_is_recognised_by_its_subject() {
+        let problem = |unit, text| Finding::bad("unit", text, "").with_subject(unit);
+        let mut problems = vec![
+            problem("a.service", "in other words"),
+            problem("a.service", "a further one"),
+            problem("b.service", "known"),
+        ];
+        let new = problems[1..].to_vec();
+        remove_known(&mut problems, &[problem("a.service", "known")]);
+        assert_eq!(problems, new);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::member_model::{Fault, Origin, WORLD, World, key_in, parse};
 use crate::{members, rotate_key, voters};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_os::prelude::*;
 use hotspare_remote::Hosts;
 use hotspare_ui::args::Confirmation;
@@ -133,4 +134,19 @@ fn a_change_of_the_voters_can_be_repeated() {
         )
     };
     interrupt_every_step(&World::new(), command, &VOTERS);
+}
+
+#[test]
+fn a_lost_node_cannot_distribute_the_configuration() {
+    let sync: Command = |hosts| {
+        let text = hosts.active_text() + "forced count=1 reason=fire { lost witness; }\n";
+        let options = RolloutOptions {
+            dry_run: true,
+            ..Default::default()
+        };
+        Rollout::begin(hosts, &parse(&text).unwrap())?.apply(&text, options)
+    };
+    run(&mut World::new(), "alpha", sync).unwrap();
+    let refusal = run(&mut World::new(), "witness", sync).unwrap_err();
+    assert!(refusal.to_string().contains("witness was declared lost"));
 }
