@@ -87,7 +87,7 @@ pub fn ensure_single(operation: &str, help: &str) -> Result {
 pub fn ensure_key_is_unshared() -> Result {
     ensure_single(
         "replace its key",
-        "First move the votes of the other clusters away with `hotspare voters`.",
+        "First move the votes of the other clusters away; see \"Change the voters\" in nodes.md.",
     )
 }
 

@@ -37,7 +37,7 @@ use std::path::{Path, PathBuf};
 
 /// The error for a configuration whose voter list differs from the registers (V5).
 pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl lists different voters than the cluster uses, so it can neither \
-     become primary nor vote. Copy the configuration from a working node and run `hotspare apply` here (to change the voters, see `hotspare voters --help`)";
+     become primary nor vote. Give it the configuration of a working node and run `hotspare apply` here (see Change the voters in nodes.md)";
 /// Maximum line length in bytes. Unprivileged users are limited to [`listener::USER_LINE_MAX`].
 pub const LINE_MAX: usize = 256 * 1024;
 

@@ -86,7 +86,7 @@ pub(super) fn renamed_cluster(change: &Change) -> Option<String> {
     if let Some(disk) = kept.find(|name| !has_new_name(name)) {
         return Some(format!(
             "cannot rename the cluster: the quorum disk {disk} records its name, so no group \
-             could start\nReplace it with a witness first (see `hotspare voters --help`), or \
+             could start\nReplace it with a witness first (see nodes.md), or \
              dissolve the cluster and set it up again."
         ));
     }

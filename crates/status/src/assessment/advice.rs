@@ -36,7 +36,7 @@ pub fn add_candidate(group: &str) -> String {
 
 pub fn add_voters() -> &'static str {
     match active::is_generated() {
-        true => "use three voters (see services.hotspare.voterChange)",
+        true => "add a witness to services.hotspare.nodes, and use three voters",
         false => "use three voters (see `hotspare voters --help`)",
     }
 }
