@@ -6,7 +6,7 @@ use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::Origin;
 use hotspare_daemon::say;
-use hotspare_daemon::{active_config, identity, overrides, permissions};
+use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::{RevisionStore, record_active};
 use hotspare_node::{active, file, generations, key};
@@ -16,16 +16,9 @@ use hotspare_os::{atomic_file, files, paths};
 use hotspare_volume_steps::service;
 use std::path::Path;
 
-/// Returns whether the file already stands for `text`. The stage of a change of the voters is always written, which keeps
-/// the node from taking the next one before the command does.
-fn keeps_file(text: &str) -> bool {
-    parse(text).is_ok_and(|it| it.unfinished_voter_change().is_none())
-        && active::file_stands_for(text)
-}
-
 /// Fails if `text` needs a change of the file, and that is read-only or generated.
 fn ensure_installable(text: &str) -> Result {
-    match keeps_file(text) {
+    match active::file_stands_for(text) {
         true => Ok(()),
         false => file::ensure_config_writable(),
     }
@@ -55,11 +48,9 @@ pub fn check(text: &str) -> Result<Vec<Finding>> {
     let is_new = |name: &str| active::last_applied().is_none_or(|it| it.group(name).is_none());
     let new = config.groups_of(&me.name).filter(|it| is_new(&it.name));
     let escapes = new.filter_map(hotspare_checks::containers::find_escape);
-    checks.extend(
-        escapes
-            .chain(components::missing(&config))
-            .map(Finding::from),
-    );
+    checks.extend(escapes.map(Finding::from));
+    let missing = components::missing(&config).into_iter();
+    checks.extend(missing.map(|it| Finding::bad("component", it, "")));
 
     checks.extend(hotspare_checks::notes(&config));
     checks.extend(hotspare_checks::network_errors(&config));
@@ -159,13 +150,13 @@ fn save_edit(text: &str) -> Result {
 pub fn install(text: &str, open: bool) -> Result {
     install_file(text, open, true)?;
     // The file lacks the new records, so they could not be applied from there.
-    if keeps_file(text) && active::file_text().as_deref() != Some(text) {
+    if active::file_stands_for(text) && active::file_text().as_deref() != Some(text) {
         apply::apply_for_good(text)?;
     }
     Ok(())
 }
 
-/// Makes the file stand for `text`. It gets no override that this node already has on record.
+/// Makes the file stand for `text`. It gets none of the cluster's records.
 fn install_file(text: &str, open: bool, saves_edit: bool) -> Result {
     let config = parse(text)?;
     let path = Path::new(PATH);
@@ -175,15 +166,16 @@ fn install_file(text: &str, open: bool, saves_edit: bool) -> Result {
     }
     // Preserve the owner and mode, unless they make the file unreadable for the daemons.
     let keeps_mode = path.is_file() && permissions::unreadable(path).is_none();
-    if keeps_mode && keeps_file(text) {
+    if keeps_mode && active::file_stands_for(text) {
         return select_key(&config);
     }
 
     if saves_edit {
         save_edit(text)?;
     }
-    let suffices = |it: &String| active_config::with_records(it.clone().into()) == text.as_bytes();
-    let bare = overrides::without(text).filter(suffices);
+    // A text that lacks a record of this node is written as it is, and gets that record when it is applied.
+    let is_current = active_config::with_records(text.into()) == text.as_bytes();
+    let bare = is_current.then(|| active_config::without_records(text, &config));
     store(path, bare.as_deref().unwrap_or(text), &config, keeps_mode)
 }
 

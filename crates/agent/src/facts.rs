@@ -30,7 +30,7 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
         key: hotspare_node::key::public(paths::KEY).ok(),
         systemd: systemctl::version().unwrap_or(0),
         default_interfaces: hotspare_address::default_interfaces(),
-        text: hotspare_config::read(file)
+        text: hotspare_daemon::active_config::read(file)
             .ok()
             .map(|bytes| hotspare_config::decode(&bytes)),
         runs: runs && (own.is_some() || installed.is_empty()),

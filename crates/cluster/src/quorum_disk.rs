@@ -1,7 +1,7 @@
 //! Prepares a quorum disk for `hotspare setup` and `hotspare voters`.
 
 use crate::preflight_error;
-use hotspare_config::{Config, quoted};
+use hotspare_config::Config;
 use hotspare_daemon::say_error;
 use hotspare_daemon::shell_quote;
 use hotspare_node::edit::parse;
@@ -16,7 +16,7 @@ pub const UNNAMED: &str = "the-new-quorum-disk";
 
 /// Returns the configuration line of a quorum disk.
 pub fn line(name: &str, device: &str) -> String {
-    format!("quorum-disk {} device={}\n", quoted(name), quoted(device))
+    hotspare_daemon::voter_records::disk_line(name, device).to_string()
 }
 
 /// A device that both nodes have inspected.

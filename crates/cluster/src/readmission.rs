@@ -1,16 +1,16 @@
 //! Gives a node that was declared lost its vote back, as the nodes also do by themselves.
 
 use super::distribute::{Rollout, RolloutOptions};
-use super::voters::obstacle;
 use hotspare_config::Config;
 use hotspare_core::voter_change::ChangeStage;
+use hotspare_daemon::admission::voters::obstacle;
+use hotspare_daemon::overrides::set_forced;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::edit::{edited, parse};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
 use hotspare_remote::Hosts;
-use kdl::{KdlDocument, KdlNode};
 use std::time::Duration;
 
 /// How long the voter may take to join, which normally takes 66 s.
@@ -28,22 +28,6 @@ pub fn has_caught_up(config: &Config, voter: &ClusterStatus) -> bool {
         && voter.groups.iter().all(|group| group.record().is_some())
 }
 
-/// Adds `name` to the list `back` or `votes` of the quorum override.
-pub fn add_to_list(document: &mut KdlDocument, list: &str, name: &str) {
-    let Some(forced) = document.get_mut("forced") else {
-        return;
-    };
-    let lists = forced.ensure_children();
-    if lists.get(list).is_none() {
-        lists.nodes_mut().push(KdlNode::new(list));
-    }
-    lists
-        .get_mut(list)
-        .into_iter()
-        .for_each(|line| line.push(name));
-    forced.autoformat();
-}
-
 /// Waits until the voter of `name` has caught up under the configuration `text`, and makes its vote count.
 pub fn restore_vote(hosts: &'static dyn Hosts, text: &str, name: &str) -> Result<Exit> {
     let retry = |why: &str| {
@@ -54,7 +38,9 @@ pub fn restore_vote(hosts: &'static dyn Hosts, text: &str, name: &str) -> Result
         )
     };
 
-    let next = edited(text, |document| add_to_list(document, "votes", name))?;
+    let mut forced = parse(text)?.forced.unwrap_or_default();
+    forced.votes.push(name.into());
+    let next = edited(text, |document| set_forced(document, &forced))?;
     let rollout = Rollout::begin(hosts, &parse(&next)?)?;
     // Only lists that differ by one voter are compatible, so no node may miss a step.
     if let Some(node) = rollout.unreachable.first() {

@@ -1,23 +1,11 @@
-//! The configurations that lead from one voter list to the next.
+//! Chooses the next list of the voters, on the way to another one or after an override.
 
-use crate::lines::{Line, parse_line, quoted_list};
-use hotspare_config::{Config, FenceKind, PATH, QuorumOverride};
-use hotspare_core::NodeId;
-use hotspare_core::voter_change::{ChangeStage, VoterChange};
+use crate::lines::Line;
+use hotspare_config::{Config, FenceKind, QuorumOverride};
+use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::admission::voters::roster;
-pub use hotspare_daemon::admission::voters::{obstacle, progress};
-use hotspare_node::edit::{parse, set_string};
-use hotspare_os::prelude::*;
+use hotspare_daemon::voter_records::set_voters;
 use kdl::{KdlDocument, KdlNode};
-
-/// Returns the names of `ids` in the order of the configuration.
-pub fn names(config: &Config, ids: &[NodeId]) -> Vec<String> {
-    config
-        .possible_voters()
-        .filter(|name| ids.contains(&NodeId::from_name(name)))
-        .cloned()
-        .collect()
-}
 
 /// Returns the next list on the way from `current` to `target`. Unreachable voters leave first.
 pub fn next_list(current: &[String], target: &[String], unreachable: &[String]) -> Vec<String> {
@@ -48,127 +36,6 @@ pub fn next_list(current: &[String], target: &[String], unreachable: &[String]) 
         .chain(added.into_iter().take(add))
         .cloned()
         .collect()
-}
-
-pub fn document(text: &str) -> Result<KdlDocument> {
-    KdlDocument::parse_v2(text).context(Exit::Config, format!("cannot edit {PATH}"))
-}
-
-/// Replaces the line that starts with `keyword` and keeps its comments, or adds it below the nodes and voters.
-fn set_line(document: &mut KdlDocument, keyword: &str, names: &[String], property: &str) {
-    let fresh = parse_line(&format!("{keyword} {}{property}\n", quoted_list(names)));
-    if let Some(existing) = document.get_mut(keyword) {
-        *existing.entries_mut() = fresh.entries().to_vec();
-        return;
-    }
-    let above = document
-        .nodes()
-        .iter()
-        .rposition(|node| matches!(node.name().value(), "node" | "quorum-disk" | "voters"));
-    document
-        .nodes_mut()
-        .insert(above.map_or(0, |at| at + 1), fresh);
-}
-
-fn set_voters(
-    document: &mut KdlDocument,
-    names: &[String],
-    generation: u32,
-    failover: Option<&str>,
-) {
-    let mut property = if generation == 0 {
-        String::new()
-    } else {
-        format!(" generation={generation}")
-    };
-    property.extend(failover.map(|mode| format!(" failover=\"{mode}\"")));
-    set_line(document, "voters", names, &property);
-}
-
-/// Removes the nodes and quorum disks that are in `from` but not in `to`, unless they are candidates.
-fn remove_witnesses(document: &mut KdlDocument, config: &Config, from: &[NodeId], to: &[NodeId]) {
-    let leaves = |name: &str| {
-        let id = NodeId::from_name(name);
-        from.contains(&id) && !to.contains(&id) && config.groups_of(name).next().is_none()
-    };
-    let is_leaving = |node: &KdlNode| node.argument().is_some_and(leaves);
-    document
-        .nodes_mut()
-        .retain(|node| !declares_voter(node) || !is_leaving(node));
-}
-
-/// Adds a `quorum-disk` line below the nodes and the other disks.
-pub fn insert_disk_line(document: &mut KdlDocument, name: &str, device: &str) {
-    let fresh = parse_line(&super::quorum_disk::line(name, device));
-    let above = document.nodes().iter().rposition(declares_voter);
-    document
-        .nodes_mut()
-        .insert(above.map_or(0, |at| at + 1), fresh);
-}
-
-/// Turns the document of `config` into the first stage of a change to `voters`.
-pub fn begin(mut document: KdlDocument, config: &Config, voters: &[String]) -> String {
-    set_voters(
-        &mut document,
-        voters,
-        config.voters_generation + 1,
-        config.failover().filter(|_| config.is_manual_pair()),
-    );
-    set_line(
-        &mut document,
-        "previous-voters",
-        &config.voters,
-        " stage=\"prepare\"",
-    );
-    // All voters that an override declared lost vote again, and its lists would suspend the change.
-    document
-        .get_mut("forced")
-        .into_iter()
-        .for_each(KdlNode::clear_children);
-    document.to_string()
-}
-
-/// Returns the next stage of the unfinished change in `text`.
-pub fn advance(text: &str) -> Option<String> {
-    let config = parse(text).ok()?;
-    let mut document = document(text).ok()?;
-    let change = config.voter_change.as_ref()?;
-    let stage = change.stage.next()?;
-    set_string(
-        document.get_mut("previous-voters")?.entry_mut("stage")?,
-        stage.as_str(),
-    );
-    if stage == ChangeStage::Done {
-        let entries = document.get_mut("voters")?.entries_mut();
-        entries.retain(|entry| entry.name().is_none_or(|name| name.value() != "failover"));
-        remove_witnesses(
-            &mut document,
-            &config,
-            change.old_voters(),
-            change.new_voters(),
-        );
-    }
-    Some(document.to_string())
-}
-
-/// Withdraws a change that is still in its first stage.
-pub fn cancel(mut document: KdlDocument, config: &Config, change: &VoterChange) -> String {
-    set_voters(
-        &mut document,
-        &config.voters,
-        config.voters_generation,
-        config.failover().filter(|_| config.is_manual_pair()),
-    );
-    document
-        .nodes_mut()
-        .retain(|node| !node.is("previous-voters"));
-    remove_witnesses(
-        &mut document,
-        config,
-        change.new_voters(),
-        change.old_voters(),
-    );
-    document.to_string()
 }
 
 fn declares_voter(line: &KdlNode) -> bool {
@@ -252,17 +119,27 @@ pub fn end_joint_stage(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lines::parse_document as document;
     use hotspare_config::quoted;
     use hotspare_core::joining::JoinStage;
     use hotspare_core::membership::Phase;
-    use hotspare_daemon::admission::voters::{ends_joint_stage, follows};
-    use hotspare_daemon::identity::voter_list;
+    use hotspare_daemon::admission::voters::{
+        ends_joint_stage, follows, node_obstacle, obstacle, progress,
+    };
+    use hotspare_daemon::voter_records::{record_of, with_record};
     use hotspare_ipc::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
+    use hotspare_node::edit::parse;
 
     const PREPARE: &str = include_str!("../../../kdl-examples/voter-change.kdl");
 
     fn words(text: &str) -> Vec<String> {
         text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    fn advance(text: &str) -> Option<String> {
+        let mut record = record_of(&parse(text).unwrap());
+        record.lines.stage = record.lines.stage.next()?;
+        with_record(text, &record)
     }
 
     #[test]
@@ -281,42 +158,6 @@ mod tests {
             }
         }
         assert!(configs[1].node("witness").is_some() && configs[2].node("witness").is_none());
-    }
-
-    #[test]
-    fn beginning_and_cancelling_keep_the_list_in_use() {
-        let prepared = parse(PREPARE).unwrap();
-        let text = cancel(
-            document(PREPARE).unwrap(),
-            &prepared,
-            prepared.voter_change.as_ref().unwrap(),
-        );
-        let cancelled = parse(&text).unwrap();
-        assert_eq!(
-            (cancelled.node("cloud"), &cancelled.voter_change),
-            (None, &None)
-        );
-        assert_eq!(
-            voter_list(&cancelled).digest(),
-            voter_list(&prepared).digest()
-        );
-
-        let plain = PREPARE
-            .replace(" generation=1", "")
-            .replace("previous-voters", "// previous-voters")
-            + "forced count=1 reason=\"fire\" { lost \"beta\"; back \"beta\"; votes \"beta\"; }\n";
-        let before = parse(&plain).unwrap();
-        let after = parse(&begin(
-            document(&plain).unwrap(),
-            &before,
-            &words("alpha beta witness"),
-        ))
-        .unwrap();
-        assert_eq!(
-            (progress(&after), after.era()),
-            ((1, ChangeStage::Prepare), 1)
-        );
-        assert_eq!(voter_list(&after).digest(), voter_list(&before).digest());
     }
 
     /// Applies the next override to `text`, and returns the result with the lost nodes.
@@ -394,48 +235,37 @@ mod tests {
     }
 
     #[test]
-    fn a_manual_pair_stays_one_until_the_joint_stage() {
-        let witness = PREPARE
-            .lines()
-            .find(|line| line.starts_with("node \"witness\""))
-            .unwrap();
-        let pair = format!(
-            "{}{witness}\n",
-            include_str!("../../../kdl-examples/manual-pair.kdl")
-        );
-        let text = begin(
-            document(&pair).unwrap(),
-            &parse(&pair).unwrap(),
-            &words("alpha beta witness"),
-        );
-        let prepared = parse(&text).unwrap();
-        let cancelled = cancel(
-            document(&text).unwrap(),
-            &prepared,
-            prepared.voter_change.as_ref().unwrap(),
-        );
-        assert!(prepared.is_manual_pair() && parse(&cancelled).unwrap().is_manual_pair());
-        let joint = advance(&text).unwrap();
-        assert!(!parse(&joint).unwrap().is_manual_pair());
+    fn an_override_returns_a_manual_pair_to_its_mode() {
+        let pair = include_str!("../../../kdl-examples/manual-pair.kdl");
+        let mut lines = PREPARE.lines();
+        let witness = lines.find(|it| it.starts_with("node \"witness\"")).unwrap();
+        let text = format!("{pair}{witness}\n");
+        let mut record = record_of(&parse(&text).unwrap());
+        record.lines = hotspare_config::VoterLines {
+            generation: 1,
+            voters: words("alpha beta witness"),
+            previous: words("alpha beta"),
+            stage: ChangeStage::Joint,
+        };
+        let joint = with_record(&text, &record).unwrap();
         assert!(overridden(&joint, "beta").0.manual_failover);
-        assert!(!parse(&advance(&joint).unwrap()).unwrap().manual_failover);
     }
 
     #[test]
-    fn a_disk_joins_a_pair_or_replaces_the_third_voter() {
-        for text in [
-            include_str!("../../../kdl-examples/manual-pair.kdl"),
-            include_str!("../../../kdl-examples/three-node.kdl"),
-            include_str!("../../../kdl-examples/quorum-disk.kdl"),
-        ] {
-            let (before, target) = (parse(text).unwrap(), words("alpha beta disk-1"));
-            let mut document = document(text).unwrap();
-            insert_disk_line(&mut document, "disk-1", "/dev/sdx");
-            let prepared = begin(document, &before, &next_list(&before.voters, &target, &[]));
-            assert_eq!(parse(&prepared).unwrap().voters, before.voters);
-            let done = parse(&advance(&advance(&prepared).unwrap()).unwrap()).unwrap();
-            assert_eq!((&done.voters, done.possible_voters().count()), (&target, 3));
-        }
+    fn only_the_first_stage_waits_for_a_disk_that_has_failed() {
+        let waits = |stage: &str| {
+            let text = format!(
+                "{}quorum-disk new device=\"/dev/sdx\"\nvoters alpha beta new generation=1\n\
+                 previous-voters alpha beta disk-3f9a1c2e stage={stage}\n",
+                include_str!("../../../kdl-examples/quorum-disk.kdl")
+            );
+            let status = ClusterStatus {
+                node: "alpha".into(),
+                ..ClusterStatus::default()
+            };
+            node_obstacle(&parse(&text).unwrap(), Some(&status)).is_some()
+        };
+        assert!(waits("prepare") && !waits("joint"));
     }
 
     #[test]
@@ -446,6 +276,7 @@ mod tests {
         assert_eq!(next("a b w", "a b x y z", ""), "a b x");
         assert_eq!(next("a b", "a x y", ""), "a b x");
         assert_eq!(next("a", "a b w", ""), "a b w");
+        assert_eq!(next("a b", "b a", ""), "a b");
         assert_eq!(next("a b x", "a b x y z", ""), "a b x y z");
         assert_eq!(next("a b x y z", "a b z", ""), "a b z");
         assert_eq!(next("a b w", "a x y", "w"), "a b x");

@@ -33,6 +33,10 @@ pub fn advance(lease: Option<&NodeStatus>) -> Result {
     };
     let text = with_record(&decode(&current.text), &record);
     let text = text.context(Exit::Config, "cannot write the record")?;
+    // A former witness has no place in the last stage, and waits to be removed.
+    if hotspare_node::edit::parse(&text)?.node(me).is_none() {
+        return Ok(());
+    }
     let (stage, voters) = (record.lines.stage.as_str(), record.lines.voters.join(", "));
     let what = format!("stage {stage} of the change to the voters {voters}");
     crate::records::activate(activation, current, text, &what)

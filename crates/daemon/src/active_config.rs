@@ -90,6 +90,15 @@ pub fn with_records_of(active: &Config, bytes: Vec<u8>) -> Vec<u8> {
     completed.or(overridden).map_or(bytes, String::into_bytes)
 }
 
+/// Returns the file that stands for `text` once its `config` is active. Records that a user has written stay in it.
+#[must_use]
+pub fn without_records(text: &str, config: &Config) -> String {
+    let suffices = |it: &String| with_records_of(config, it.clone().into()) == text.as_bytes();
+    let file = voter_records::without(text).filter(suffices);
+    let file = file.unwrap_or_else(|| text.into());
+    overrides::without(&file).filter(suffices).unwrap_or(file)
+}
+
 /// Reads `path`, and adds the cluster's records if it is this node's file.
 pub fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let bytes = hotspare_config::read(path)?;

@@ -6,19 +6,26 @@
 pub mod stages;
 
 use crate::identity::format_public_key;
-use crate::overrides::list;
-use hotspare_config::{Config, Node, quoted, standardize};
+use crate::overrides::{edited, list, set_forced};
+use hotspare_config::{Config, Node, QuorumDisk, QuorumOverride, VoterLines, quoted};
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_ipc::status::voter_changes::{ChangeRecord, Member};
 use kdl::{KdlDocument, KdlNode};
 
 #[must_use]
 pub fn record_of(config: &Config) -> ChangeRecord {
-    let lines = config.voter_lines.clone();
+    record_with(config, config.voter_lines.clone())
+}
+
+/// Returns the record of the change `lines`, with the members that `config` declares.
+fn record_with(config: &Config, lines: VoterLines) -> ChangeRecord {
     let moves = |it: &&Node| lines.voters.contains(&it.name) != lines.previous.contains(&it.name);
     let nodes = config.nodes.iter().filter(|_| !lines.previous.is_empty());
+    let device = |it: &QuorumDisk| (it.name.clone(), it.device.display().to_string());
     ChangeRecord {
         nodes: nodes.filter(moves).map(member).collect(),
+        disks: config.quorum_disks.iter().map(device).collect(),
+        failover: config.failover().map(Into::into),
         lines,
     }
 }
@@ -28,6 +35,7 @@ fn member(node: &Node) -> Member {
         name: node.name.clone(),
         key: format_public_key(&node.key),
         links: node.links.iter().map(ToString::to_string).collect(),
+        ssh: node.ssh.clone(),
     }
 }
 
@@ -37,85 +45,140 @@ pub fn complete(text: &str, active: &Config) -> Option<String> {
     let declared = Config::parse("", text).ok()?;
     let lines = stages::derive(&declared.voter_lines, &active.voter_lines)?;
 
-    // Disks and pairs need more than a list, and an override suspends a change.
-    let is_plain = |it: &Config| {
-        it.quorum_disks.is_empty() && it.forced.iter().all(|it| it.without_vote().count() == 0)
-    };
-    let can_begin = is_plain(&declared) && is_plain(active);
+    // An override suspends a change.
+    let can_begin = has_all_votes(&declared) && has_all_votes(active);
     if declared.cluster != active.cluster || (lines != active.voter_lines && !can_begin) {
         return None;
     }
-    let nodes = active.nodes.iter().map(member).collect();
-    with_record(text, &ChangeRecord { lines, nodes })
+    with_record(text, &record_with(active, lines))
 }
 
-/// Writes `record` into the valid configuration `text`. A former witness leaves at the last stage.
+fn has_all_votes(config: &Config) -> bool {
+    let mut forced = config.forced.iter();
+    forced.all(|it| it.without_vote().count() == 0)
+}
+
+/// Removes the lists of an override whose lost voters are all back. They would suspend a change.
+pub fn clear_override(document: &mut KdlDocument, config: &Config) {
+    let has_ended = |it: &&QuorumOverride| !it.lost.is_empty() && has_all_votes(config);
+    if let Some(mut forced) = config.forced.as_ref().filter(has_ended).cloned() {
+        (forced.lost, forced.back, forced.votes) = Default::default();
+        set_forced(document, &forced);
+    }
+}
+
+/// Removes `previous-voters`, and the witnesses and quorum disks that are among the voters `from` but not among `to`.
+pub fn remove_former(document: &mut KdlDocument, config: &Config, from: &[String], to: &[String]) {
+    let is_former = |name: &str| {
+        from.iter().any(|it| it == name)
+            && to.iter().all(|it| it != name)
+            && config.groups_of(name).next().is_none()
+    };
+    document.nodes_mut().retain(|line| {
+        let name = line.get(0).and_then(|it| it.as_string());
+        match line.name().value() {
+            "node" | "quorum-disk" => !name.is_some_and(is_former),
+            keyword => keyword != "previous-voters",
+        }
+    });
+}
+
+/// Writes the `voters` line, and returns its position. It keeps its comments.
+pub fn set_voters(
+    document: &mut KdlDocument,
+    names: &[String],
+    generation: u32,
+    failover: Option<&str>,
+) -> usize {
+    let mut text = format!("voters {}", list(names));
+    text.extend(failover.map(|mode| format!(" failover={}", quoted(mode))));
+    text.extend((generation > 0).then(|| format!(" generation={generation}")));
+    let line = parse_line(&text);
+
+    let lines = document.nodes_mut();
+    let find = |keyword| lines.iter().position(|it| it.name().value() == keyword);
+    if let Some(at) = find("voters") {
+        *lines[at].entries_mut() = line.entries().to_vec();
+        return at;
+    }
+    let at = find("group").unwrap_or_default();
+    lines.insert(at, line);
+    at
+}
+
+fn parse_line(text: &str) -> KdlNode {
+    KdlNode::parse(&format!("{text}\n")).expect("all values are quoted")
+}
+
+/// Writes `record` into the valid configuration `text`. A former witness or disk leaves at the last stage.
 #[must_use]
 pub fn with_record(text: &str, record: &ChangeRecord) -> Option<String> {
     let lines = &record.lines;
     let config = Config::parse("", text).ok()?;
-    let is_leaving = |name: &str| {
-        lines.previous.iter().any(|it| it == name) && lines.voters.iter().all(|it| it != name)
+    let is_done = lines.stage == ChangeStage::Done;
+    let text = format!("{}\n", hotspare_config::standardize(text).trim_end());
+    let mut document = KdlDocument::parse_v2(&text).ok()?;
+    remove_former(&mut document, &config, &lines.previous, &lines.voters);
+    if !is_done {
+        clear_override(&mut document, &config);
+    }
+
+    let failover = match lines.previous.len() {
+        2 if !is_done => record.failover.as_deref(),
+        _ => config.failover().filter(|_| lines.voters.len() == 2),
     };
-    let has_left = |name: &str| {
-        lines.stage == ChangeStage::Done
-            && is_leaving(name)
-            && config.groups_of(name).next().is_none()
-    };
-
-    let mut document = KdlDocument::parse_v2(&standardize(text)).ok()?;
-    document
-        .nodes_mut()
-        .retain(|line| match line.name().value() {
-            "node" => !line
-                .get(0)
-                .and_then(|it| it.as_string())
-                .is_some_and(has_left),
-            keyword => keyword != "previous-voters",
-        });
-    // The lists of an override would suspend the change. They have served their purpose once every voter is back.
-    let has_ended = config
-        .forced
-        .iter()
-        .all(|it| it.without_vote().count() == 0);
-    if let Some(forced) = document.get_mut("forced")
-        && has_ended
-        && lines.stage != ChangeStage::Done
-    {
-        forced.clear_children();
-    }
-
-    let voters = format!(
-        "voters {} generation={}\n",
-        list(&lines.voters),
-        lines.generation
-    );
-    let mut added = String::new();
-    match document.get_mut("voters") {
-        Some(line) => *line.entries_mut() = KdlNode::parse(&voters).ok()?.entries().to_vec(),
-        None => added += &voters,
-    }
-
-    for Member { name, key, links } in &record.nodes {
-        let is_needed = lines.voters.contains(name) || is_leaving(name) && !has_left(name);
-        if is_needed && config.node(name).is_none() {
-            let links = String::from_iter(links.iter().map(|it| format!("link {}; ", quoted(it))));
-            added += &format!("node {} key={} {{ {links}}}\n", quoted(name), quoted(key));
-        }
-    }
+    let at = set_voters(&mut document, &lines.voters, lines.generation, failover);
     if !lines.previous.is_empty() {
+        // A user writes it below `voters`, so that `without` never mistakes that line for this one.
+        let previous = list(&lines.previous);
         let stage = lines.stage.as_str();
-        added += &format!(
-            "previous-voters {} stage=\"{stage}\"\n",
-            list(&lines.previous)
-        );
+        let line = parse_line(&format!("previous-voters {previous} stage=\"{stage}\""));
+        document.nodes_mut().insert(at, line);
     }
-    Some(format!("{}\n{added}", document.to_string().trim_end()))
+
+    let is_missing = |name: &String| match lines.voters.contains(name) {
+        true => config.possible_voters().all(|it| it != name),
+        false => {
+            !is_done && lines.previous.contains(name) && config.groups_of(name).next().is_none()
+        }
+    };
+    let nodes = record.nodes.iter().filter(|it| is_missing(&it.name));
+    let disks = record.disks.iter().filter(|(name, _)| is_missing(name));
+    let disks = disks.map(|(name, device)| disk_line(name, device));
+    let added = nodes.map(node_line).chain(disks);
+    document.nodes_mut().extend(added);
+    Some(format!("{}\n", document.to_string().trim_end()))
+}
+
+fn node_line(node: &Member) -> KdlNode {
+    let mut text = format!("node {} key={}", quoted(&node.name), quoted(&node.key));
+    text.extend(node.ssh.iter().map(|it| format!(" ssh={}", quoted(it))));
+    let links = node.links.iter().map(|it| format!("link {}; ", quoted(it)));
+    parse_line(&format!("{text} {{ {}}}", String::from_iter(links)))
+}
+
+#[must_use]
+pub fn disk_line(name: &str, device: &str) -> KdlNode {
+    let (name, device) = (quoted(name), quoted(device));
+    parse_line(&format!("quorum-disk {name} device={device}"))
+}
+
+/// Returns `text` without its record, if it has one.
+#[must_use]
+pub fn without(text: &str) -> Option<String> {
+    let config = Config::parse("", text).ok()?;
+    let lines = Some(&config.voter_lines).filter(|it| it.generation > 0)?;
+    let failover = config.failover().filter(|_| lines.voters.len() == 2);
+    edited(text, |document| {
+        remove_former(document, &config, &lines.previous, &lines.voters);
+        set_voters(document, &lines.voters, 0, failover);
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::active_config::{with_records_of, without_records};
 
     const BEFORE: &str = include_str!("../../../kdl-examples/three-node.kdl");
     const WITNESS_KEY: &str = "8IvsFFjHK1Lwj6NbRq2EvnWHBlkl5zpKFpUWgSgKA1Y=";
@@ -152,6 +215,79 @@ mod tests {
             assert_eq!(complete(&file, &active), Some(of_new_node));
         }
         assert!(parse(&text).node("witness").is_none());
+    }
+
+    /// Returns the active text at each stage of the change from `before` to `file`.
+    fn stages(before: &str, file: &str) -> [String; 3] {
+        let complete =
+            |active: &str| String::from_utf8(with_records_of(&parse(active), file.into())).unwrap();
+        let mut text = complete(before);
+        ChangeStage::ALL.map(|stage| {
+            let mut record = record_of(&parse(&text));
+            record.lines.stage = stage;
+            text = with_record(&text, &record).unwrap();
+            assert_eq!(complete(&text), text);
+            assert_eq!(parse(&text).voter_lines.stage, stage);
+
+            // The file that `push` leaves on another node has no record, and stands for the same text.
+            let pushed = without_records(&text, &parse(&text));
+            let lines = parse(&pushed).voter_lines;
+            assert_eq!((lines.generation, lines.previous.len()), (0, 0), "{pushed}");
+            assert!(parse(&pushed).forced.is_none(), "{pushed}");
+            text.clone()
+        })
+    }
+
+    fn with_voters(text: &str, lines: &str) -> String {
+        let kept = text.lines().filter(|it| !it.starts_with("voters"));
+        format!("{}\n{lines}", Vec::from_iter(kept).join("\n"))
+    }
+
+    #[test]
+    fn the_layout_of_the_file_does_not_matter() {
+        let witness = format!("node witness key=\"{WITNESS_KEY}\" {{ link \"192.0.2.3\"; }}");
+        let kept = format!("{}// the old one\n{witness}", edited());
+        let comment = format!("{}\n// the end", edited());
+        for file in [kept, comment, with_voters(&edited(), "")] {
+            let [_, _, done] = stages(BEFORE, &file);
+            assert_eq!(parse(&done).voters, ["alpha", "beta", "cloud"]);
+        }
+    }
+
+    #[test]
+    fn an_override_that_has_ended_does_not_suspend_the_change() {
+        let forced = "forced count=1 reason=fire { lost beta; back beta; votes beta; }";
+        for text in stages(&format!("{BEFORE}{forced}"), &edited()) {
+            let config = parse(&text);
+            assert!(config.voter_change.is_some() && config.era() == 1);
+        }
+    }
+
+    #[test]
+    fn a_disk_joins_a_pair_or_replaces_the_third_voter() {
+        for before in [
+            include_str!("../../../kdl-examples/manual-pair.kdl"),
+            include_str!("../../../kdl-examples/two-nodes.kdl"),
+            include_str!("../../../kdl-examples/quorum-disk.kdl"),
+            BEFORE,
+        ] {
+            let lines = "quorum-disk new device=\"/dev/sdx\"\nvoters alpha beta new\n";
+            let [prepared, joint, done] =
+                stages(before, &with_voters(before, lines)).map(|it| parse(&it));
+            let before = parse(before);
+            assert_eq!(prepared.voters, before.voters);
+            assert_eq!(prepared.is_manual_pair(), before.is_manual_pair());
+            assert_eq!(prepared.is_pair(), before.is_pair());
+            assert!(!joint.is_pair() && !done.manual_failover);
+            assert_eq!(done.voters, ["alpha", "beta", "new"]);
+            assert_eq!(done.possible_voters().count(), 3);
+        }
+    }
+
+    #[test]
+    fn stages_that_a_user_has_written_stay_in_the_file() {
+        let text = include_str!("../../../kdl-examples/voter-change.kdl");
+        assert_eq!(without_records(text, &parse(text)), text);
     }
 
     #[test]

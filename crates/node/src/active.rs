@@ -3,7 +3,7 @@
 use crate::generations::Generation;
 use hotspare_config::{Config, Group, PATH, decode};
 use hotspare_daemon::renumbering::missing_link;
-use hotspare_daemon::voter_records::stages;
+use hotspare_daemon::voter_records::{record_of, stages};
 use hotspare_daemon::{active_config, identity, permissions};
 use hotspare_ipc::activation::{Progress, Published, Rejection};
 use hotspare_ipc::status::links::{self, LinkStatus};
@@ -171,7 +171,7 @@ pub fn pending(
 
 fn describe_voter_change(config: &Config, voter: Option<&ClusterStatus>) -> Option<String> {
     let stage = config.unfinished_voter_change()?.stage.as_str();
-    let awaited = voter.map(|it| stages::awaited(&config.voter_lines, &it.voter_changes));
+    let awaited = voter.map(|it| stages::awaited(&record_of(config), &it.voter_changes));
     let awaited = awaited.filter(|it| !it.is_empty());
     let waits = awaited.map_or(String::new(), |it| {
         format!(", waiting for {}", it.join(" and "))

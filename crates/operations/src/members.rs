@@ -12,7 +12,7 @@ use hotspare_cluster::network::{find_links, ssh_address};
 use hotspare_cluster::{readmission, unfinished};
 use hotspare_config::{Config, Link, PATH, quoted};
 use hotspare_daemon::admission::local_data;
-use hotspare_daemon::identity;
+use hotspare_daemon::{identity, overrides};
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{
     insert_node_line, remove_node_lines, set_keys, set_links, set_node_property,
@@ -416,8 +416,9 @@ pub fn replace(
         &mut document,
         &BTreeMap::from([(name.to_owned(), hosts.node(name).key()?)]),
     );
-    if config.is_lost(name) {
-        readmission::add_to_list(&mut document, "back", name);
+    if let Some(mut forced) = config.forced.clone().filter(|_| config.is_lost(name)) {
+        forced.back.push(name.into());
+        overrides::set_forced(&mut document, &forced);
     }
     let way_back =
         "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.";

@@ -1,58 +1,61 @@
 //! `hotspare voters`: show the voters, or change them while the cluster runs.
 //!
-//! The command keeps no state. Every step starts from the most advanced configuration that a node has, so running it
+//! The command edits the list, pushes it, and waits while the nodes take the stages. It keeps no state, so running it
 //! again on any node resumes an interrupted change.
 
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::ensure_no_problems;
+use hotspare_cluster::lines::{Line, parse_document};
 use hotspare_cluster::network::{find_links, ssh_address};
 use hotspare_cluster::quorum_disk::{DiskPlan, UNNAMED};
-use hotspare_cluster::voters::{
-    advance, begin, cancel, document, insert_disk_line, names, next_list, obstacle, progress,
-};
+use hotspare_cluster::voters::next_list;
 use hotspare_config::{Config, PATH};
-use hotspare_core::NodeId;
-use hotspare_core::voter_change::{ChangeStage, VoterChange};
-use hotspare_daemon::active_config::is_equivalent;
-use hotspare_daemon::{identity, shell_quote};
+use hotspare_core::voter_change::ChangeStage;
+use hotspare_daemon::admission::voters::{node_obstacle, progress};
+use hotspare_daemon::{identity, shell_quote, voter_records};
 use hotspare_daemon::{say, say_error};
-use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::active;
 use hotspare_node::edit::{insert_node_line, parse, set_node_property};
+use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Hosts, NodeRequest, witness_facts};
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::explain_undo;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// How long the voters may take for one stage. Joining and sealing each take up to 66 s.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(180);
+/// How long a voter may take to follow the others into a stage. A standalone or shared witness never does.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(10);
+const RESUME: &str =
+    "The cluster keeps running. To continue, fix the cause and repeat this command.";
 
 /// Prints the voters. During a change, it exits with status 75 until this node is ready for the next stage.
 pub fn show() -> Result<Exit> {
     let config = parse(&active::text()).or_else(|_| hotspare_node::node::load(PATH.as_ref()))?;
-    let Some(change) = config.unfinished_voter_change() else {
+    if config.unfinished_voter_change().is_none() {
         say!(
             "voters: {} (generation {})",
             config.voters.join(", "),
             config.voters_generation
         );
         return Ok(Exit::Done);
-    };
-    let old = names(&config, change.old_voters());
-    let new = names(&config, change.new_voters());
+    }
+    let lines = &config.voter_lines;
+    let new = &lines.voters;
     say!(
         "voters: changing from {} to {} (stage {})",
-        old.join(", "),
+        lines.previous.join(", "),
         new.join(", "),
-        change.stage.as_str()
+        lines.stage.as_str()
     );
 
     let me = &identity::this_node(&config, None)?.name;
-    let waiting = node_obstacle(&config, change, me, active::voter_status().as_ref())
-        .filter(|_| new.contains(me));
+    let waiting = node_obstacle(&config, active::voter_status().as_ref());
+    let waiting = waiting.filter(|_| new.contains(me));
     match &waiting {
         Some(why) => say!("{me} is not ready for the next stage: {why}"),
         None => say!("{me} is ready for the next stage"),
@@ -69,26 +72,6 @@ pub fn show() -> Result<Exit> {
         Exit::TempFail
     } else {
         Exit::Done
-    })
-}
-
-/// Returns why the voter of `node`, or its voter of a quorum disk in the new list, is not ready for the next stage.
-fn node_obstacle(
-    config: &Config,
-    change: &VoterChange,
-    node: &str,
-    status: Option<&ClusterStatus>,
-) -> Option<String> {
-    obstacle(change.stage, status).or_else(|| {
-        let name = &config
-            .quorum_disks_of(node)
-            .find(|disk| change.new_voters().contains(&disk.id))?
-            .name;
-        let status = status?;
-        let why = status
-            .quorum_disk_problem(name)
-            .or_else(|| obstacle(change.stage, status.quorum_disk(name)))?;
-        Some(format!("{name}: {why}"))
     })
 }
 
@@ -139,61 +122,88 @@ pub fn change(
     let mut target = Target::resolve(&cluster, destinations)?;
     cluster.preflight(&target)?;
     let left_behind = cluster.left_behind();
-    if cluster.is_finished(&target) && left_behind.is_empty() {
+    if target.is_reached(&cluster.config) && cluster.is_uniform() && left_behind.is_empty() {
         say!("the voters already are {}", target.voters.join(", "));
         return Ok(Exit::Done);
     }
-    if target.disk.is_some()
-        && cluster.config.unfinished_voter_change().is_none()
-        && cluster.is_uniform()
-    {
-        parse(&cluster.begin_change(&target)?)?; // A disk is not formatted for an invalid configuration.
+    if target.disk.is_some() {
+        cluster.edit(&target)?; // A disk is not formatted for an invalid configuration.
     }
     if !confirmation.approve(&cluster.describe_plan(&target))? {
         return Ok(Exit::Done);
     }
 
     target.prepare_disk()?;
-    let old = cluster
-        .config
-        .unfinished_voter_change()
-        .map(|change| names(&cluster.config, change.old_voters()));
-    let old = old.unwrap_or_else(|| cluster.config.voters.clone());
-    let destination = |name: &String| {
-        shell_quote(
-            cluster
-                .config
-                .node(name)
-                .and_then(|node| node.ssh.as_ref())
-                .unwrap_or(name),
-        )
-    };
-    let old: Vec<String> = old.iter().map(destination).collect();
-    let loses_disk = cluster
-        .config
-        .quorum_disks
-        .iter()
-        .any(|it| old.contains(&it.name) && !target.contains(it.id));
-    let undo = match old.len() {
-        _ if loses_disk => {
-            "To undo this, run `hotspare voters` with both nodes and an empty disk.".into()
-        }
-        ..3 => "To undo this, see \"With fewer than three voters\" in nodes.md.".into(),
-        _ => format!("To undo this, run: hotspare voters {}", old.join(" ")),
-    };
-    explain_undo(confirmation.yes, &undo);
-
-    while !cluster.is_finished(&target) {
-        cluster = cluster.step(&target).help(
-            "The cluster keeps running. To continue, fix the cause and repeat this command.",
-        )?;
+    explain_undo(confirmation.yes, &describe_undo(&cluster.config, &target));
+    for name in &left_behind {
+        dismiss(hosts, name);
     }
-    left_behind
-        .iter()
-        .filter(|name| cluster.config.node(name).is_none())
-        .for_each(|name| dismiss(hosts, name));
-    say!("the voters are now {}", target.voters.join(", "));
-    Ok(Exit::Done)
+    loop {
+        let text = cluster.edit(&target)?;
+        cluster.push(&text).help(RESUME)?;
+        let text = finish(hosts, &text)?;
+        let config = parse(&text)?;
+        if target.is_reached(&config) {
+            announce(&config);
+            return Ok(Exit::Done);
+        }
+        cluster = LockedVoters::lock(hosts, text).help(RESUME)?;
+    }
+}
+
+/// Waits until the nodes have taken all stages of the pushed configuration `text`, and returns the last one.
+pub fn finish(hosts: &'static dyn Hosts, text: &str) -> Result<String> {
+    let mut cluster = LockedVoters::lock(hosts, text.into())?;
+    if cluster.text != text {
+        cluster.update_others().help(RESUME)?;
+    }
+    cluster.start_voters().help(RESUME)?;
+    while cluster.config.unfinished_voter_change().is_some() {
+        cluster.rollout.release(); // No node takes a stage while it is locked.
+        cluster = LockedVoters::lock(hosts, cluster.await_next_stage().help(RESUME)?)?;
+        cluster.update_others().help(RESUME)?;
+    }
+    cluster.rollout.release();
+    dismiss_former(hosts, &parse(text)?, &cluster.config);
+    Ok(cluster.text)
+}
+
+pub fn announce(config: &Config) {
+    say!("the voters are now {}", config.voters.join(", "));
+}
+
+/// Returns the list from which the change in `config` has started, or else the current one.
+fn original_voters(config: &Config) -> &[String] {
+    match config.unfinished_voter_change() {
+        Some(_) => &config.voter_lines.previous,
+        None => &config.voters,
+    }
+}
+
+fn describe_undo(config: &Config, target: &Target) -> String {
+    let old = original_voters(config);
+    let loses_disk =
+        |name: &String| config.quorum_disk(name).is_some() && !target.voters.contains(name);
+    if old.iter().any(loses_disk) {
+        return "To undo this, run `hotspare voters` with both nodes and an empty disk.".into();
+    }
+    if old.len() < 3 {
+        return "To undo this, see \"With fewer than three voters\" in nodes.md.".into();
+    }
+    let destination = |name: &String| {
+        let ssh = config.node(name).and_then(|node| node.ssh.as_ref());
+        shell_quote(ssh.unwrap_or(name))
+    };
+    let old = Vec::from_iter(old.iter().map(destination));
+    format!("To undo this, run: hotspare voters {}", old.join(" "))
+}
+
+fn dismiss_former(hosts: &'static dyn Hosts, before: &Config, after: &Config) {
+    for node in &before.nodes {
+        if after.node(&node.name).is_none() {
+            dismiss(hosts, &node.name);
+        }
+    }
 }
 
 fn dismiss(hosts: &'static dyn Hosts, name: &str) {
@@ -315,36 +325,10 @@ impl Target {
         Ok(name)
     }
 
-    fn contains(&self, id: NodeId) -> bool {
-        self.voters.iter().any(|name| NodeId::from_name(name) == id)
-    }
-
-    /// Like [`node_obstacle`], but does not wait for a disk that will be replaced next. It may have failed at the stage
-    /// `joint`, which cannot be cancelled.
-    fn obstacle(
-        &self,
-        config: &Config,
-        change: &VoterChange,
-        node: &str,
-        status: Option<&ClusterStatus>,
-    ) -> Option<String> {
-        let is_replaced = |id: NodeId| change.new_voters().contains(&id) && !self.contains(id);
-        match config.quorum_disks.iter().any(|disk| is_replaced(disk.id)) {
-            true => obstacle(change.stage, status),
-            false => node_obstacle(config, change, node, status),
-        }
-    }
-
-    /// Checks whether `change` should be withdrawn, because it has only been prepared and leads elsewhere.
-    fn cancels(&self, change: &VoterChange) -> bool {
-        let old = change.old_voters();
-        let new = change.new_voters();
-        let mut moved = old
-            .iter()
-            .chain(new)
-            .filter(|id| old.contains(id) != new.contains(id));
-        change.stage == ChangeStage::Prepare
-            && moved.any(|id| new.contains(id) != self.contains(*id))
+    fn is_reached(&self, config: &Config) -> bool {
+        config.unfinished_voter_change().is_none()
+            && config.voters.len() == self.voters.len()
+            && config.voters.iter().all(|it| self.voters.contains(it))
     }
 }
 
@@ -360,25 +344,18 @@ impl LockedVoters {
                     .filter(|it| it.cluster == config.cluster)
                     .map(|it| progress(&it))
             };
+            // A node that has followed the others without their edit has a text of its own.
             let states = || rollout.nodes.iter().map(|(_, state)| state);
-            // An interruption can leave the next stage installed but not applied.
-            let installed = advance(&text)
-                .filter(|next| states().any(|state| state.edit.as_ref() == Some(next)));
-            let newest = states()
-                .map(|state| state.active.clone())
-                .chain(installed)
-                .max_by_key(|text| rank(text));
-            if let Some(newer) = newest.filter(|other| rank(other) > rank(&text)) {
-                text = newer;
+            let newest = states().max_by_key(|it| (rank(&it.active), it.edit.is_none()));
+            if let Some(newer) = newest.filter(|it| rank(&it.active) > rank(&text)) {
+                text.clone_from(&newer.active);
                 continue;
             }
 
-            let differs = |other: &str| !is_equivalent(other, &text) && rank(other) == rank(&text);
-            if let Some((name, _)) = rollout
-                .nodes
-                .iter()
-                .find(|(_, state)| differs(&state.active))
-            {
+            let differs = |it: &ConfigState| {
+                it.edit.is_none() && !it.runs(&text) && rank(&it.active) == rank(&text)
+            };
+            if let Some((name, _)) = rollout.nodes.iter().find(|(_, state)| differs(state)) {
                 fail!(
                     No,
                     "{name} has a different configuration",
@@ -393,49 +370,31 @@ impl LockedVoters {
         }
     }
 
-    /// Lists the former voters that an interruption of the last stage has left running.
+    /// Lists the former witnesses that still run, because the change has ended without a command.
     fn left_behind(&self) -> Vec<String> {
-        let document = document(&self.text).unwrap_or_default();
-        let previous = document
-            .iter_args("previous-voters")
-            .filter_map(|it| it.as_string());
-        let is_behind = |name: &&str| {
-            self.config.possible_voters().all(|it| it != name)
-                && self
-                    .rollout
-                    .hosts
-                    .node(name)
-                    .active_text()
-                    .is_ok_and(|text| advance(&text).as_ref() == Some(&self.text))
+        let is_in_change = |it: Config| {
+            it.cluster == self.config.cluster
+                && it.voter_lines.generation == self.config.voter_lines.generation
+                && it.unfinished_voter_change().is_some()
         };
-        previous.filter(is_behind).map(String::from).collect()
+        let is_behind = |name: &&String| {
+            self.config.possible_voters().all(|it| it != *name)
+                && (self.rollout.hosts.node(name).config_state())
+                    .is_ok_and(|state| parse(&state.active).is_ok_and(is_in_change))
+        };
+        let previous = self.config.voter_lines.previous.iter();
+        previous.filter(is_behind).cloned().collect()
     }
 
     fn unreachable(&self) -> Vec<String> {
         let all = self.config.active_nodes().map(|node| node.name.clone());
-        all.filter(|name| {
-            self.rollout
-                .nodes
-                .iter()
-                .all(|(reached, _)| reached != name)
-        })
-        .collect()
+        all.filter(|name| self.rollout.nodes.iter().all(|(it, _)| it != name))
+            .collect()
     }
 
     fn is_uniform(&self) -> bool {
-        self.config.voter_change.is_none()
-            || self
-                .rollout
-                .nodes
-                .iter()
-                .all(|(_, state)| state.active == self.text)
-    }
-
-    fn is_finished(&self, target: &Target) -> bool {
-        let voters = &self.config.voters;
-        let matches = voters.len() == target.voters.len()
-            && voters.iter().all(|name| target.voters.contains(name));
-        matches && self.config.unfinished_voter_change().is_none() && self.is_uniform()
+        let mut states = self.rollout.nodes.iter().map(|(_, state)| state);
+        states.all(|it| it.active == self.text && it.edit.is_none())
     }
 
     fn preflight(&self, target: &Target) -> Result {
@@ -471,18 +430,6 @@ impl LockedVoters {
             }
         }
 
-        for name in self
-            .rollout
-            .nodes
-            .iter()
-            .map(|(name, _)| name)
-            .chain(target.witnesses.keys())
-        {
-            if let Err(error) = self.rollout.hosts.call(name, &NodeRequest::VoterStatus) {
-                problems.push(format!("{name}: {}", error.reason));
-            }
-        }
-
         for name in self.unreachable() {
             if target.voters.contains(&name)
                 || !(config.runs_voter(&name) || config.voter_change.is_some())
@@ -510,15 +457,16 @@ impl LockedVoters {
             .iter()
             .map(|disk| disk.summary().trim_end().to_owned())
             .collect();
-        if let Some(change) = config.unfinished_voter_change() {
-            let action = if target.cancels(change) {
-                "cancelled"
-            } else {
-                "resumed"
+        if config.unfinished_voter_change().is_some() {
+            let new = &config.voter_lines.voters;
+            let next = self.next_voters(target);
+            let action = match next.iter().all(|it| new.contains(it)) && next.len() == new.len() {
+                true => "resumed",
+                false => "cancelled",
             };
             lines.push(format!(
                 "The change to {} will be {action}.",
-                names(config, change.new_voters()).join(", ")
+                new.join(", ")
             ));
         }
 
@@ -557,183 +505,186 @@ impl LockedVoters {
         lines.join("\n") + "\nThe groups keep running. A new voter takes 66 s to join.\n"
     }
 
-    /// Applies the next configuration on the way to `target`.
-    fn step(mut self, target: &Target) -> Result<LockedVoters> {
-        let next = match self.config.unfinished_voter_change() {
-            Some(change) if target.cancels(change) => {
-                cancel(document(&self.text)?, &self.config, change)
-            }
-            _ if !self.is_uniform() => self.text.clone(),
-            Some(change) => {
-                self.wait_for_voters(change, target)?;
-                advance(&self.text)
-                    .ok_or_else(|| failure!(No, "cannot edit `previous-voters` in {PATH}"))?
-            }
-            None => self.begin_change(target)?,
-        };
+    /// Returns the next list on the way to `target`. Only the joint stage must be finished first.
+    fn next_voters(&self, target: &Target) -> Vec<String> {
+        let lines = &self.config.voter_lines;
+        match lines.stage {
+            ChangeStage::Joint => lines.voters.clone(),
+            _ => next_list(
+                original_voters(&self.config),
+                &target.voters,
+                &self.unreachable(),
+            ),
+        }
+    }
 
-        let config = parse(&next)?;
-        // The next configuration may have other nodes.
+    /// Returns the configuration with the next list, and creates the keys of its new witnesses.
+    fn edit(&self, target: &Target) -> Result<String> {
+        let config = &self.config;
+        let voters = self.next_voters(target);
+        if voters == config.voter_lines.voters {
+            return Ok(self.text.clone());
+        }
+
+        let mut document = parse_document(&self.text)?;
+        let present = [original_voters(config), &config.voter_lines.voters].concat();
+        voter_records::remove_former(&mut document, config, &present, &voters);
+        voter_records::clear_override(&mut document, config);
+        let failover = config.failover().filter(|_| voters.len() == 2);
+        voter_records::set_voters(&mut document, &voters, 0, failover);
+
+        let is_new = |name: &&String| config.possible_voters().all(|known| known != *name);
+        for name in voters.iter().filter(is_new) {
+            if let Some(witness) = target.witnesses.get(name) {
+                let key = self.rollout.hosts.node(name).key()?;
+                insert_node_line(&mut document, name, &key, &witness.links);
+                if witness.destination != *name {
+                    set_node_property(&mut document, name, "ssh", &witness.destination);
+                }
+            } else {
+                let disk = target.disk.as_ref();
+                let disk = disk.context(Exit::No, format!("{name} has left the cluster"))?;
+                let lines = document.nodes_mut();
+                let last = lines.iter().rposition(|it| it.is("node"));
+                let line = voter_records::disk_line(name, &disk.device);
+                lines.insert(last.map_or(0, |at| at + 1), line);
+            }
+        }
+
+        let file = document.to_string();
+        let text = voter_records::complete(&file, config).unwrap_or(file);
+        parse(&text).map(|_| text)
+    }
+
+    /// Applies `text` on its nodes, unless they all have it.
+    fn push(mut self, text: &str) -> Result {
+        let options = RolloutOptions {
+            yes: true,
+            is_step: true,
+            ..Default::default()
+        };
+        if text == self.text {
+            if !self.is_uniform() {
+                self.rollout.apply(text, options)?;
+            }
+            return Ok(());
+        }
+
+        // It may have other nodes.
         self.rollout.release();
+        let config = parse(text)?;
         let rollout = Rollout::begin(self.rollout.hosts, &config)?;
-        for (name, state) in &rollout.nodes {
-            if self
-                .rollout
-                .nodes
-                .iter()
-                .any(|(known, before)| known == name && before.active != state.active)
-            {
-                fail!(
-                    No,
-                    "another command has changed the configuration of {name}"
-                );
-            }
-        }
-
-        let after = LockedVoters {
-            text: next,
-            config,
-            rollout,
-        };
-        if let Some(change) = &after.config.voter_change {
-            let new = names(&after.config, change.new_voters());
-            if let Some(name) = after.unreachable().iter().find(|name| new.contains(name)) {
-                fail!(TempFail, "{name} is unreachable");
-            }
-            say!(
-                "stage {} of the change to {}",
-                change.stage.as_str(),
-                new.join(", ")
+        for (name, before) in &self.rollout.nodes {
+            let mut nodes = rollout.nodes.iter();
+            ensure!(
+                nodes.all(|(it, state)| it != name || state.active == before.active),
+                TempFail,
+                "the configuration of {name} has changed meanwhile"
             );
         }
-        after.rollout.apply(
-            &after.text,
-            RolloutOptions {
-                yes: true,
-                is_step: true,
-                ..Default::default()
-            },
-        )?;
 
-        for node in self
-            .config
-            .nodes
-            .iter()
-            .filter(|node| after.config.node(&node.name).is_none())
-        {
-            dismiss(self.rollout.hosts, &node.name);
-        }
-
-        let LockedVoters { text, rollout, .. } = after;
-        drop(rollout);
-        let cluster = LockedVoters::lock(self.rollout.hosts, text)?;
-        ensure!(
-            cluster.is_uniform(),
-            No,
-            "not all nodes run with the new configuration (see `hotspare config list`)"
-        );
-        Ok(cluster)
+        rollout.apply(text, options)?;
+        dismiss_former(self.rollout.hosts, &self.config, &config);
+        Ok(())
     }
 
-    /// Builds the first stage of the next change, and creates the keys of its new witnesses.
-    fn begin_change(&self, target: &Target) -> Result<String> {
-        let voters = next_list(&self.config.voters, &target.voters, &self.unreachable());
-        let mut document = document(&self.text)?;
-        for name in voters
-            .iter()
-            .filter(|name| self.config.possible_voters().all(|known| known != *name))
-        {
-            if let Some(disk) = target
-                .disk
-                .as_ref()
-                .filter(|_| target.voters.last() == Some(name))
-            {
-                insert_disk_line(&mut document, name, &disk.device);
-                continue;
-            }
-            let witness = target
-                .witnesses
-                .get(name)
-                .ok_or_else(|| failure!(No, "{name} has left the cluster"))?;
-            insert_node_line(
-                &mut document,
-                name,
-                &self.rollout.hosts.node(name).key()?,
-                &witness.links,
-            );
-            if witness.destination != *name {
-                set_node_property(&mut document, name, "ssh", &witness.destination);
-            }
-        }
-        Ok(begin(document, &self.config, &voters))
+    /// Returns the nodes of the new list. Each also reports on its quorum disk.
+    fn new_voters(&self) -> impl Iterator<Item = &String> {
+        let voters = self.config.voter_lines.voters.iter();
+        voters.filter(|name| self.config.node(name).is_some())
     }
 
-    /// Starts the new voters if necessary, and waits until all of them are ready for the next stage.
-    fn wait_for_voters(&self, change: &VoterChange, target: &Target) -> Result {
-        let mut voters = names(&self.config, change.new_voters());
-        voters.retain(|name| self.config.node(name).is_some()); // Each node reports on its quorum disk.
-        for name in &voters {
-            let status = self.rollout.hosts.node(name).voter_status()?;
-            if status.is_none() {
-                self.rollout.hosts.call(name, &NodeRequest::Start)?;
-            } else if status.and_then(|status| status.config)
-                != Some(format!("{:016x}", self.config.digest))
-            {
-                self.rollout.hosts.call(name, &NodeRequest::Apply)?; // It was interrupted before it restarted the arbiter.
-            }
-        }
-
-        let deadline = Instant::now() + STAGE_TIMEOUT;
-        for name in &voters {
-            let mut shown = String::new();
-            while let Some(why) = target.obstacle(
-                &self.config,
-                change,
-                name,
-                self.rollout.hosts.node(name).voter_status()?.as_ref(),
-            ) {
-                if Instant::now() > deadline {
-                    fail!(TempFail, "timed out waiting for {name}: {why}");
-                }
-                if why != shown {
-                    say_error!("hotspare: waiting for {name}: {why}");
-                    shown = why;
-                }
-                std::thread::sleep(Duration::from_secs(1));
-            }
+    fn start_voters(&self) -> Result {
+        let hosts = self.rollout.hosts;
+        let digest = Some(format!("{:016x}", self.config.digest));
+        for name in self.new_voters() {
+            match hosts.node(name).voter_status()? {
+                None => hosts.call(name, &NodeRequest::Start)?,
+                // It was interrupted before it restarted the arbiter.
+                Some(status) if status.config != digest => hosts.call(name, &NodeRequest::Apply)?,
+                Some(_) => continue,
+            };
         }
         Ok(())
+    }
+
+    /// Waits until the voters have moved on by themselves, and returns their configuration.
+    fn await_next_stage(&self) -> Result<String> {
+        let hosts = self.rollout.hosts;
+        let stage = self.config.voter_lines.stage.as_str();
+        let voters = self.config.voter_lines.voters.join(", ");
+        say!("stage {stage} of the change to {voters}");
+
+        let mut deadline = Instant::now() + STAGE_TIMEOUT;
+        let mut shown = None;
+        loop {
+            let mut next = None;
+            let mut behind = Vec::new();
+            for name in self.new_voters() {
+                let text = hosts.node(name).config_state()?.active;
+                match progress(&parse(&text)?).cmp(&progress(&self.config)) {
+                    Ordering::Less => fail!(No, "{name} has undone or cancelled the change"),
+                    Ordering::Equal => behind.push(name),
+                    Ordering::Greater => next = Some(text),
+                }
+            }
+
+            if let Some(text) = next {
+                deadline = deadline.min(Instant::now() + FOLLOW_TIMEOUT);
+                if behind.is_empty() || Instant::now() > deadline {
+                    return Ok(text);
+                }
+            } else {
+                let why = self.obstacle()?;
+                if Instant::now() > deadline {
+                    let idle =
+                        "the nodes to take the next stage; see `journalctl -u hotspare-converge`";
+                    fail!(
+                        TempFail,
+                        "timed out waiting for {}",
+                        why.as_deref().unwrap_or(idle)
+                    );
+                }
+                if let Some(text) = why.as_ref().filter(|_| why != shown) {
+                    say_error!("hotspare: waiting for {text}");
+                }
+                shown = why;
+            }
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    /// Names the first new voter that has not finished the stage, and the reason.
+    fn obstacle(&self) -> Result<Option<String>> {
+        for name in self.new_voters() {
+            let status = self.rollout.hosts.node(name).voter_status()?;
+            if let Some(why) = node_obstacle(&self.config, status.as_ref()) {
+                return Ok(Some(format!("{name}: {why}")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Hands the configuration to the nodes that have not followed the others, as `hotspare config sync` does.
+    fn update_others(&self) -> Result {
+        let states = self.rollout.nodes.iter().map(|(_, state)| state);
+        if states.clone().all(|it| it.active == self.text) {
+            return Ok(());
+        }
+        let options = RolloutOptions {
+            yes: true,
+            force: true,
+            existing: states.filter_map(ConfigState::number).max(),
+            is_step: true,
+            dry_run: false,
+        };
+        self.rollout.apply(&self.text, options).map(drop)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_change_does_not_wait_for_a_disk_that_is_being_replaced() {
-        let lines = "quorum-disk new device=\"/dev/sdx\"\nvoters alpha beta new generation=1\n\
-                 previous-voters alpha beta disk-3f9a1c2e stage=joint\n";
-        let config = parse(&format!(
-            "{}{lines}",
-            include_str!("../../../kdl-examples/quorum-disk.kdl")
-        ))
-        .unwrap();
-        let waits = |third: &str| {
-            let voters = ["alpha", "beta", third].map(String::from).to_vec();
-            let target = Target {
-                voters,
-                witnesses: BTreeMap::new(),
-                disk: None,
-            };
-            let change = config.unfinished_voter_change().unwrap();
-            target
-                .obstacle(&config, change, "alpha", Some(&ClusterStatus::default()))
-                .is_some()
-        };
-        assert!(waits("new"));
-        assert!(!waits("another"));
-    }
 
     #[test]
     fn a_lost_disk_is_not_restored_with_replace_node() {

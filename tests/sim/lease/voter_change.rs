@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// Applies the due stage on one more node, as `hotspare voters` does.
+    /// Applies the due stage on one more node.
     fn follow_procedure(&mut self) {
         let Some(prepare) = self.changes.configs.len().checked_sub(3) else {
             return;

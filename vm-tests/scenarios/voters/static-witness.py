@@ -56,7 +56,7 @@ with subtest("it follows a change of the configuration and of its key, but canno
     key = cloud.succeed("cat /etc/hotspare/node.key")
     alpha.succeed("hotspare rotate-key cloud", timeout=180)
     t.assertNotEqual(cloud.succeed("cat /etc/hotspare/node.key"), key)
-    t.assertEqual(cloud.succeed(f"cat {FILE}"), alpha.succeed(f"cat {FILE}"))
+    t.assertEqual(cloud.succeed(f"cat {FILE}"), alpha.succeed("cat /etc/hotspare/last-good"))
     t.assertRegex(alpha.succeed("hotspare config list"), "alpha, beta, cloud")
     alpha.succeed(f"""cp {FILE} /tmp/good.kdl; sed -i 's/candidates "alpha" "beta"/& "cloud"/' {FILE}""")
     t.assertIn("cannot be a candidate", alpha.fail("hotspare push"))

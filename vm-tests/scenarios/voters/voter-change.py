@@ -1,4 +1,4 @@
-# The vote of a dead witness moves to a new machine without an outage, although the command is killed in every stage and resumed on another node.
+# The vote of a dead witness moves to a new machine without an outage, although the command is killed and resumed on another node.
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-spares: cloud
 # lab-config: outage-budget "8s"
@@ -9,6 +9,7 @@ from packages import logins
 from fixtures.watcher import start_watching, stop_watching
 
 FILE = "/etc/hotspare/cluster.kdl"
+ACTIVE = "/run/hotspare-config/active"
 COMMAND = "hotspare voters alpha beta cloud"
 
 
@@ -19,6 +20,12 @@ def interrupt(node, watched, condition):
     node.succeed("systemctl kill --signal=KILL change")
     for other in (alpha, beta, cloud):
         other.wait_until_fails("pgrep -f '^(/usr/bin/)?hotspare node'")
+
+
+def hold(*nodes):
+    """Keeps the nodes from taking the next stage, as a running command does."""
+    for node in nodes:
+        node.succeed("systemd-run -q --collect --unit=hold flock /run/hotspare-change.lock sleep infinity")
 
 
 def register(node, group):
@@ -58,33 +65,37 @@ with subtest("a prepared change can be cancelled"):
 
 with subtest("with the witness dead, the first stage is interrupted twice"):
     witness.crash()
-    interrupt(alpha, alpha, f"grep prepare {FILE}")
+    interrupt(alpha, alpha, f"grep prepare {ACTIVE}")
     interrupt(beta, cloud, "systemctl is-active hotspare-arbiter")
+    hold(alpha, beta, cloud)
     cloud.wait_until_succeeds("hotspare voters", 90)
     beta.succeed("hotspare-lease hold jobs --timeout 20 -- true")
     lock = register(beta, "jobs")["epoch"]
     t.assertLess(register(cloud, "jobs")["epoch"], lock)
 
 with subtest("a stage cannot be skipped"):
-    alpha.succeed(f"sed s/prepare/done/ {FILE} > /tmp/skipped.kdl")
+    alpha.succeed(f"sed s/prepare/done/ {ACTIVE} > /tmp/skipped.kdl")
     t.assertIn("cannot change the voters", alpha.fail("hotspare apply --dry-run --file /tmp/skipped.kdl"))
 
-with subtest("the new voter loses power, and the joint stage is interrupted"):
+with subtest("the new voter loses power, and a node takes the joint stage without a command"):
     cloud.crash()
     cloud.start()
     cloud.wait_for_unit("ssh.service")
-    interrupt(beta, alpha, f"grep joint {FILE}")
-    beta.succeed(f"grep prepare {FILE}")
-    alpha.succeed(f"hotspare apply; sed s/joint/done/ {FILE} > /tmp/early.kdl")
+    alpha.succeed("systemctl stop hold")
+    alpha.wait_until_succeeds(f"grep joint {ACTIVE}", 90)
+    beta.succeed(f"grep prepare {ACTIVE}")
+    alpha.succeed(f"sed s/joint/done/ {ACTIVE} > /tmp/early.kdl")
     t.assertIn("alpha is not ready for the new voters", alpha.fail("hotspare apply --dry-run --file /tmp/early.kdl"))
-    alpha.succeed(f"cp {FILE} /tmp/joint.kdl; cp /tmp/early.kdl {FILE}")
+    alpha.succeed(f"cp {FILE} /tmp/own.kdl; cp /tmp/early.kdl {FILE}")
     t.assertIn("alpha is not ready for the new voters", alpha.fail("hotspare apply"))
-    alpha.succeed(f"cp /tmp/joint.kdl {FILE}")
+    alpha.succeed(f"cp /tmp/own.kdl {FILE}")
 
-with subtest("the last stage is interrupted, and the new witness finishes the change"):
-    interrupt(cloud, alpha, f"grep 'stage=.done' {FILE}")
+with subtest("the command is repeated on the new witness, and no file has a record"):
+    beta.succeed("systemctl stop hold")
     t.assertIn("the voters are now alpha, beta, cloud", cloud.succeed(COMMAND, timeout=120))
-    t.assertEqual(len({node.succeed(f"cat {FILE}") for node in (alpha, beta, cloud)}), 1)
+    for path in (FILE, ACTIVE):
+        t.assertEqual(len({node.succeed(f"cat {path}") for node in (alpha, beta, cloud)}), 1)
+    t.assertNotRegex(alpha.succeed(f"cat {FILE}"), 'generation|previous-voters|node "witness"')
     t.assertEqual(register(cloud, "jobs")["epoch"], lock, "the state of an idle group is transferred")
     t.assertEqual(list(stop_watching(client)), ["alpha"])
     t.assertEqual(register(alpha, "default")["epoch"], epoch)

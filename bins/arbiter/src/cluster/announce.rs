@@ -5,7 +5,7 @@ use crate::digests::ANNOUNCE_INTERVAL;
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::voter_change::ChangeStage;
-use hotspare_daemon::admission::voters::obstacle;
+use hotspare_daemon::admission::voters::node_obstacle;
 use hotspare_daemon::{identity, voter_records};
 use hotspare_ipc::health;
 use hotspare_ipc::status::voter::VotingState;
@@ -61,7 +61,7 @@ impl ClusterVoter {
         (lines.generation > 0).then(|| ChangeReport {
             record: voter_records::record_of(&self.config),
             is_ready: lines.stage != ChangeStage::Done
-                && obstacle(lines.stage, Some(&self.status(now))).is_none(),
+                && node_obstacle(&self.config, Some(&self.status(now))).is_none(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! The last good copy on a standalone witness. Its voter loads this copy instead of the file.
 
 use hotspare_config::Config;
-use hotspare_daemon::active_config::last_good_paths;
+use hotspare_daemon::active_config::{last_good_paths, with_records_of};
 use hotspare_daemon::admission::{self, Facts, Origin};
 use hotspare_ipc::ControlError;
 use hotspare_ipc::status::voter;
@@ -48,13 +48,21 @@ pub fn check(file: &Path, after: &Config, origin: Origin) -> Result {
     admission::check(&before, after, &facts)
 }
 
-/// Saves `file` as its last good copy, if it differs and `accept` agrees.
+/// Saves `file` with the cluster's records as its last good copy, if that differs and `accept` agrees.
 pub fn save(file: &Path, accept: impl FnOnce(&Config) -> Result) -> Result {
     // The supervisor and a request may save at the same time.
     let directory = std::fs::File::open(file.with_file_name(".")).reading(file)?;
     directory.lock().cannot(Exit::IoErr, "lock", file)?;
 
-    let text = hotspare_config::read(file).reading(file)?;
+    let mut text = hotspare_config::read(file).reading(file)?;
+    if let Ok(before) = hotspare_config::load(&path(file)) {
+        // An edit cannot begin a change of the voters here, because nothing would take the next stage.
+        let completed = with_records_of(&before, text.clone());
+        let after = hotspare_config::load_from(file, &completed);
+        if after.is_ok_and(|it| it.unfinished_voter_change().is_none()) {
+            text = completed;
+        }
+    }
     if hotspare_config::read(&path(file)).is_ok_and(|saved| saved == text) {
         return Ok(());
     }

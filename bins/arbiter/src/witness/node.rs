@@ -214,7 +214,7 @@ fn timed_out(action: &str) -> Failure {
 
 /// Waits until the arbiter runs with the configuration file.
 fn wait_for_arbiter(file: &Path) -> Result {
-    let config = hotspare_config::load(file)?;
+    let config = hotspare_config::load(&admitted::active(file))?;
     if !config.runs_voter(&identity::this_node(&config, None)?.name) {
         return Ok(());
     }
@@ -231,8 +231,8 @@ fn check_voter_list(voter: &ClusterStatus) -> Result {
         fail!(
             No,
             "the witness does not vote: {PATH} lists other voters than its registers",
-            help = "Copy the configuration from a working node. To change the voters, see \
-                    `hotspare voters --help` on a candidate."
+            help = "Replace it with /etc/hotspare/last-good of a working node, which includes the \
+                    cluster's records."
         );
     }
     Ok(())

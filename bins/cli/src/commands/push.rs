@@ -11,7 +11,6 @@ use hotspare_operations::voters;
 use hotspare_os::paths::CONFIG_REPLACED;
 use hotspare_os::prelude::*;
 use hotspare_remote::Ssh;
-use hotspare_ui::args::Confirmation;
 use std::path::Path;
 
 pub fn push(options: RolloutOptions) -> Result<Exit> {
@@ -57,9 +56,6 @@ pub fn push(options: RolloutOptions) -> Result<Exit> {
         },
     )?;
     drop(rollout);
-    let confirmed = Confirmation {
-        yes: true,
-        dry_run: false,
-    };
-    voters::change(&Ssh, &config.voter_lines.voters, confirmed)
+    voters::announce(&parse(&voters::finish(&Ssh, &text)?)?);
+    Ok(Exit::Done)
 }

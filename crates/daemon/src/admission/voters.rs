@@ -16,7 +16,7 @@ fn help(change: &Change) -> &'static str {
             "Wait until the current change of the voters has ended."
         }
         true => {
-            "One edit can replace a voter, add two or remove two. See \"Change the voters\" in nixos.md."
+            "One edit can replace a voter, add two, remove two or add one to a pair. See \"Change the voters\" in nixos.md."
         }
         false => {
             "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md."
@@ -241,6 +241,23 @@ pub fn obstacle(stage: ChangeStage, status: Option<&ClusterStatus>) -> Option<St
             _ => Some("it waits until no candidate has used the previous voters \
                        for one lease".into()),
         }
+    })
+}
+
+/// Like [`obstacle`] for the stage of `config`, but includes the node's voter of a quorum disk in the new list.
+///
+/// The joint stage cannot be cancelled, so it does not wait for a disk that has failed. The next change can replace it.
+pub fn node_obstacle(config: &Config, status: Option<&ClusterStatus>) -> Option<String> {
+    let lines = &config.voter_lines;
+    obstacle(lines.stage, status).or_else(|| {
+        let status = status?;
+        let mut disks = config.quorum_disks_of(&status.node);
+        let name = &disks.find(|it| lines.voters.contains(&it.name))?.name;
+        let why = match status.quorum_disk_problem(name) {
+            Some(_) if lines.stage == ChangeStage::Joint => None,
+            problem => problem.or_else(|| obstacle(lines.stage, status.quorum_disk(name))),
+        };
+        Some(format!("{name}: {}", why?))
     })
 }
 

@@ -29,7 +29,7 @@ fn origin(lines: &VoterLines) -> Option<(u32, &Vec<String>)> {
     }
 }
 
-/// Returns whether the file `declared` names the stages itself, as `hotspare voters` does.
+/// Returns whether the file `declared` names the stages itself.
 #[must_use]
 pub fn is_manual(declared: &VoterLines, active: &VoterLines) -> bool {
     declared.stage != ChangeStage::Done || rank(declared) > rank(active)
@@ -57,7 +57,7 @@ pub fn derive(declared: &VoterLines, active: &VoterLines) -> Option<VoterLines> 
     let ids = |names: &[String]| Vec::from_iter(names.iter().map(|it| NodeId::from_name(it)));
     let (generation, stage) = (generation.checked_add(1)?, ChangeStage::Prepare);
     VoterChange::new(&ids(previous), &ids(&declared.voters), generation, stage)?;
-    (previous.len() > 2).then(|| VoterLines {
+    Some(VoterLines {
         generation,
         voters: declared.voters.clone(),
         previous: previous.clone(),
@@ -65,8 +65,9 @@ pub fn derive(declared: &VoterLines, active: &VoterLines) -> Option<VoterLines> 
     })
 }
 
-/// Lists the voters of the new list that have not finished the stage of `lines`.
-pub fn awaited<'a>(lines: &'a VoterLines, reports: &Reports) -> Vec<&'a str> {
+/// Lists the nodes of the new list that have not finished the stage of `record`. Each also reports for its quorum disk.
+pub fn awaited(record: &ChangeRecord, reports: &Reports) -> Vec<String> {
+    let lines = &record.lines;
     let is_ready = |it: &ChangeReport| {
         let other = &it.record.lines;
         it.is_ready
@@ -74,13 +75,10 @@ pub fn awaited<'a>(lines: &'a VoterLines, reports: &Reports) -> Vec<&'a str> {
             && is_same(&other.voters, &lines.voters)
             && is_same(&other.previous, &lines.previous)
     };
-    let waits = |name: &&String| !reports.get(*name).is_some_and(is_ready);
-    lines
-        .voters
-        .iter()
-        .filter(waits)
-        .map(String::as_str)
-        .collect()
+    let waits = |name: &&String| {
+        !record.disks.contains_key(*name) && !reports.get(*name).is_some_and(is_ready)
+    };
+    lines.voters.iter().filter(waits).cloned().collect()
 }
 
 /// Returns the record that `me` takes after `own`.
@@ -109,7 +107,7 @@ pub fn next(
 
     let mut record = own.clone();
     record.lines.stage = lines.stage.next()?;
-    (lines.voters.iter().any(|it| it == me) && awaited(lines, reports).is_empty()).then_some(record)
+    (lines.voters.iter().any(|it| it == me) && awaited(own, reports).is_empty()).then_some(record)
 }
 
 #[cfg(test)]

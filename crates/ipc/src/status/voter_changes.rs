@@ -11,6 +11,10 @@ pub struct ChangeRecord {
     pub lines: VoterLines,
     /// The nodes that join or leave, which a file may not declare.
     pub nodes: Vec<Member>,
+    /// The device of each quorum disk.
+    pub disks: BTreeMap<String, String>,
+    /// The mode that a pair keeps until it has its third voter.
+    pub failover: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +22,7 @@ pub struct Member {
     pub name: String,
     pub key: String,
     pub links: Vec<String>,
+    pub ssh: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

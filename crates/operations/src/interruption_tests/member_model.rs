@@ -2,6 +2,7 @@
 
 use hotspare_config::Config;
 use hotspare_daemon::identity::format_public_key;
+use hotspare_daemon::voter_records::{record_of, with_record};
 use hotspare_ipc::ControlReply;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_os::prelude::*;
@@ -49,6 +50,7 @@ pub struct World {
     pub unreachable: Vec<String>,
     primary: &'static str,
     keys: usize,
+    is_locking: bool,
 }
 
 pub fn parse(text: &str) -> Option<Rc<Config>> {
@@ -185,7 +187,33 @@ impl World {
         );
     }
 
+    /// Lets the new voters take the next stage of their change, if they all run with the current one.
+    fn take_stage(&mut self) -> Option<()> {
+        let text = self.hosts["alpha"].active.clone();
+        let mut record = record_of(&*parse(&text)?);
+        record.lines.stage = record.lines.stage.next()?;
+        let voters = &record.lines.voters;
+        let is_ready = |name: &String| {
+            let host = &self.hosts[name.as_str()];
+            host.runs && host.active == text
+        };
+        voters.iter().all(is_ready).then_some(())?;
+
+        let next = with_record(&text, &record)?;
+        for name in voters {
+            let host = self.hosts.get_mut(name.as_str())?;
+            host.file.clone_from(&next);
+            host.apply();
+        }
+        Some(())
+    }
+
     pub fn answer(&mut self, name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
+        // Time passes when a command polls the hosts without locking them.
+        let is_locked = std::mem::replace(&mut self.is_locking, *request == NodeRequest::Lock);
+        if *request == NodeRequest::ConfigState && name == "alpha" && !is_locked {
+            self.take_stage();
+        }
         let reply = self.read(name, request);
         if reply.is_none() {
             self.steps += 1;

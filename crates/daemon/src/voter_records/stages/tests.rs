@@ -6,7 +6,10 @@
 use super::*;
 
 const NODES: [&str; 5] = ["a", "b", "w", "x", "y"];
-const FILES: [&str; 4] = ["a b w", "a b x", "a b y", "a b w x y"];
+/// The quorum disk, for which the candidates report.
+const DISK: &str = "d";
+const FILES: [&str; 5] = ["a b w", "a b x", "a b y", "a b w x y", "a b d"];
+const FIRST_FILES: [&str; 4] = ["a b w", "a b d", "a b", "a"];
 
 fn declared(voters: &str) -> VoterLines {
     VoterLines {
@@ -44,6 +47,8 @@ impl Node {
         ChangeRecord {
             lines: self.active.clone(),
             nodes: Vec::new(),
+            disks: [(DISK.into(), String::new())].into(),
+            failover: None,
         }
     }
 }
@@ -88,9 +93,24 @@ impl World {
 }
 
 #[test]
+fn a_pair_gains_a_disk_when_both_nodes_are_ready() {
+    let mut world = World {
+        nodes: ["a b"; 2].map(Node::installed).into(),
+        history: BTreeMap::new(),
+    };
+    world.nodes.iter_mut().for_each(|it| it.deploy("a b d"));
+    world.announce(0, 0, true);
+    for (is_ready, stage) in [(false, ChangeStage::Prepare), (true, ChangeStage::Joint)] {
+        world.announce(1, 0, is_ready);
+        world.step(0);
+        assert_eq!(world.nodes[0].active.stage, stage);
+    }
+}
+
+#[test]
 fn the_nodes_agree_on_each_change_and_finish_it() {
     let mut changes = 0;
-    for seed in 1..=500_u64 {
+    for seed in 1..=800_u64 {
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut below = |limit: usize| {
             state ^= state << 13;
@@ -98,8 +118,9 @@ fn the_nodes_agree_on_each_change_and_finish_it() {
             state ^= state << 17;
             (state >> 32) as usize % limit
         };
+        let first = FIRST_FILES[below(FIRST_FILES.len())];
         let mut world = World {
-            nodes: NODES.map(|_| Node::installed(FILES[0])).into(),
+            nodes: NODES.map(|_| Node::installed(first)).into(),
             history: BTreeMap::new(),
         };
 
@@ -148,5 +169,5 @@ fn the_nodes_agree_on_each_change_and_finish_it() {
         }
         changes += world.nodes[0].active.generation;
     }
-    assert!(changes > 500, "{changes}");
+    assert!(changes > 800, "{changes}");
 }
