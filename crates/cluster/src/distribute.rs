@@ -457,8 +457,10 @@ fn new_problems(hosts: &'static dyn Hosts, name: &str, before: &str, after: &str
 /// Removes one of `problems` for each that is `known`, so that a further problem of the same subject remains.
 fn remove_known(problems: &mut Vec<Finding>, known: &[Finding]) {
     for old in known {
-        let is_same =
-            |it: &Finding| (&it.what, it.code, &it.subject) == (&old.what, old.code, &old.subject);
+        let is_same = |it: &Finding| match old.subject {
+            Some(_) => (&it.what, it.code, &it.subject) == (&old.what, old.code, &old.subject),
+            None => it == old,
+        };
         if let Some(at) = problems.iter().position(is_same) {
             problems.remove(at);
         }
