@@ -4,13 +4,12 @@ use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 use std::fmt::Write;
 
 /// What a man page of another section calls the pages of the manual.
-const PAGES: [(&str, &str); 9] = [
+const PAGES: [(&str, &str); 8] = [
     ("fencing.md", "hotspare-fence(8)"),
     ("volumes.md", "hotspare-replicate(8)"),
     ("changes.md", "changes.md"),
     ("nodes.md", "nodes.md"),
     ("status.md", "status.md"),
-    ("without-ssh.md", "without-ssh.md"),
     ("troubleshooting.md", "troubleshooting.md"),
     ("nixos.md", "nixos.md"),
     ("interfaces.md", "interfaces.md"),

@@ -263,7 +263,7 @@ action
     let rebuild = volumes.map(|volume| {
         let volume = &volume.name;
         let how = match active::is_generated() {
-            true => "follow \"Recreate a replica\" in without-ssh.md".into(),
+            true => "follow \"Recreate a replica\" in volumes.md".into(),
             false => format!("run `hotspare volume replace-disk {volume} {name} --overwrite --yes`"),
         };
         format!(
