@@ -1,7 +1,7 @@
 //! Predicts the effect of a configuration on a running node, before `hotspare apply` or a NixOS switch.
 
 use crate::machine;
-use hotspare_config::{Config, Group, PATH};
+use hotspare_config::{Config, Group, MovedResource, PATH};
 use hotspare_daemon::admission::{self, Facts, Origin};
 use hotspare_daemon::say;
 use hotspare_daemon::{active_config, identity, permissions};
@@ -107,6 +107,12 @@ fn check_volume_ports(generation: &Generation) -> Result {
     ))
 }
 
+fn restarting_moves(before: &Config, after: &Config) -> Vec<MovedResource> {
+    let mut moves = before.moved_resources(after);
+    moves.retain(|it| it.restarts_groups);
+    moves
+}
+
 /// Lists the groups that the placement rules of `after` can move away from `me`, which is their primary.
 fn placement_changes(
     before: &Config,
@@ -151,7 +157,7 @@ fn placement_changes(
         || room != usize::MAX;
     let fails_back =
         |it: &Group| it.failback && it.candidates.first().is_some_and(|first| first != me);
-    let moved = before.moved_resources(after);
+    let moved = restarting_moves(before, after);
 
     let mut lines = Vec::new();
     for (rank, group) in here.into_iter().enumerate() {
@@ -176,7 +182,7 @@ fn placement_changes(
 
 /// Describes when the changes to the running groups take effect.
 fn running_changes(before: &Config, after: &Config, primary_for: &[&str]) -> Vec<String> {
-    let moved = before.moved_resources(after);
+    let moved = restarting_moves(before, after);
     let describe = |name: &&str| {
         let when = match before.group(name).zip(after.group(name)) {
             Some((old, new)) if !active::needs_restart(old, new) => return None,

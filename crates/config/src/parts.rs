@@ -1,6 +1,6 @@
 //! Names the parts of a group that an edit can add. A node holds an addition back until it is safe.
 
-use crate::{Address, BindMount, Group, Probe, ProbeKind, Volume, digest};
+use crate::{Address, BindMount, Config, Group, Probe, ProbeKind, Volume, digest};
 use std::collections::BTreeSet;
 
 /// The names of parts, which nodes store. A unit has its own name, and every other name contains a space.
@@ -87,7 +87,26 @@ pub fn can_wait(part: &str) -> bool {
     !part.ends_with(".target")
 }
 
+impl Config {
+    /// Returns the units and addresses among `parts` that another group than `group` has.
+    #[must_use]
+    pub fn owned_elsewhere(&self, group: &str, parts: &Parts) -> Parts {
+        let others = self.groups.iter().filter(|it| it.name != group);
+        let owned = others.flat_map(|it| {
+            let addresses = it.addresses.iter().map(Address::part);
+            addresses.chain(it.units.iter().cloned())
+        });
+        owned.filter(|it| parts.contains(it)).collect()
+    }
+}
+
 impl Group {
+    /// Returns the volumes that `after` no longer has.
+    pub fn volumes_missing_in<'a>(&'a self, after: &'a Group) -> impl Iterator<Item = &'a Volume> {
+        let is_missing = |old: &&Volume| after.volumes.iter().all(|new| new.name != old.name);
+        self.volumes.iter().filter(is_missing)
+    }
+
     pub fn binds(&self) -> impl Iterator<Item = &BindMount> {
         self.volumes.iter().flat_map(|it| &it.stack.binds)
     }

@@ -1,6 +1,7 @@
 //! Names what only one node may use at a time, and finds what a new configuration moves between groups.
 
 use crate::addresses::is_link_local;
+use crate::parts::can_wait;
 use crate::{Config, Group};
 use hotspare_core::resources::{ResourceId, ResourceSet};
 use std::collections::BTreeMap;
@@ -11,6 +12,8 @@ pub struct MovedResource {
     pub name: String,
     pub from: String,
     pub to: String,
+    /// Both groups need a new lease term, because they cannot drop or add it while they run.
+    pub restarts_groups: bool,
 }
 
 impl std::fmt::Display for MovedResource {
@@ -68,7 +71,12 @@ impl Config {
         let before: BTreeMap<String, &String> = self.resource_groups().collect();
         let moved = after.resource_groups().filter_map(|(name, to)| {
             let from = before.get(&name).copied().filter(|from| *from != to)?;
+            let source = self.group(from)?;
+            let is_unit = source.units.contains(&name) && can_wait(&name);
+            let mut addresses = source.addresses.iter();
+            let is_address = addresses.any(|it| it.net.ip().to_string() == name);
             Some(MovedResource {
+                restarts_groups: !is_unit && !is_address,
                 name,
                 from: from.clone(),
                 to: to.clone(),

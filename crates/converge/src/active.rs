@@ -1,12 +1,14 @@
 //! The active configuration, and whether the node could still return to the previous one.
 
+use crate::volumes;
 use hotspare_config::parts::Parts;
-use hotspare_config::{Config, Group, PATH, decode, derived_lines};
+use hotspare_config::{Config, Group, PATH, Volume, decode, derived_lines};
 use hotspare_daemon::{active_config, renumbering};
 use hotspare_ipc::deployment::{self, Deployed};
 use hotspare_ipc::gate_files::open_file;
 use hotspare_node::generations::{Generation, last_activation};
-use std::collections::BTreeSet;
+use hotspare_node::units::is_running;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 pub struct Active {
@@ -50,6 +52,19 @@ impl Active {
         previous.map_or_else(Parts::new, |it| deployment::untried(group, &it.config))
     }
 
+    /// Returns those of the `additions` to `group` that the last change has taken from another group.
+    pub fn arrivals(&self, group: &str, additions: &Parts) -> Parts {
+        let previous = self.previous.as_ref();
+        previous.map_or_else(Parts::new, |it| it.config.owned_elsewhere(group, additions))
+    }
+
+    /// Returns the volumes that the last change has removed from `group`.
+    pub fn former_volumes<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a Volume> {
+        let previous = self.previous.iter();
+        let old = previous.filter_map(|it| it.config.group(&group.name));
+        old.flat_map(|it| it.volumes_missing_in(group))
+    }
+
     /// Returns whether the lease client still uses links of the previous configuration.
     pub fn has_former_links(&self) -> bool {
         let previous = self.previous.as_ref();
@@ -87,11 +102,14 @@ impl Active {
         let Some(previous) = &self.previous else {
             return false;
         };
-        let groups = self
-            .config
-            .groups
-            .iter()
-            .map(|it| in_effect(it).unwrap_or(it.clone()));
+        let groups = self.config.groups.iter().map(|group| {
+            let mut now = in_effect(group).unwrap_or(group.clone());
+            // A removed volume is up to date for as long as its engine runs.
+            let former = self.former_volumes(group);
+            let replicated = former.filter(|it| is_running(&volumes::engine(it)));
+            now.volumes.extend(replicated.cloned());
+            now
+        });
         let now = Config {
             groups: groups.collect(),
             ..self.config.clone()
@@ -112,11 +130,13 @@ fn has_same_data_and_nodes(one: &Config, other: &Config) -> bool {
             let volumes = group
                 .volumes
                 .iter()
-                .map(|it| (&it.name, &it.backings, it.size));
-            let places = group
-                .mounts()
-                .map(|it| &it.mount_point)
-                .chain(group.binds().map(|it| &it.source));
+                .map(|it| (&it.name, (&it.backings, it.size)));
+            let mounts = group.volumes.iter().flat_map(|volume| {
+                let places = volume.mounts();
+                places.map(|it| (&volume.name, &it.mount_point))
+            });
+            let binds = group.binds().map(|it| (&it.source, &it.mount.mount_point));
+            let places = mounts.chain(binds);
             let decisions = (
                 &group.candidates,
                 group.abandoned(),
@@ -128,8 +148,8 @@ fn has_same_data_and_nodes(one: &Config, other: &Config) -> bool {
                 "{:?}",
                 (
                     &group.name,
-                    Vec::from_iter(volumes),
-                    Vec::from_iter(places),
+                    BTreeMap::from_iter(volumes),
+                    BTreeSet::from_iter(places),
                     decisions
                 )
             )

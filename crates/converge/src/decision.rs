@@ -106,9 +106,8 @@ impl Situation {
             return Ok(&self.volumes - &new);
         }
 
-        let differs = |peer: &Peer| !peer.is_gone && self.report_of(peer).is_none();
         if Rule::AwaitsSwitch.applies() {
-            self.ensure_none(differs, Wait::Switch)?;
+            self.ensure_none(|peer| self.differs(peer), Wait::Switch)?;
         }
         if new.is_empty() {
             return Ok(self.additions.clone());
@@ -246,6 +245,17 @@ impl Situation {
         } else {
             StandbyAction::None
         }
+    }
+
+    /// Returns whether `peer` is reachable, and is not known to have this node's configuration.
+    pub fn differs(&self, peer: &Peer) -> bool {
+        !peer.is_gone && self.report_of(peer).is_none()
+    }
+
+    /// Returns whether the primary has this configuration, and has closed the volumes that it lacks.
+    pub fn has_primary_closed_volumes(&self) -> bool {
+        let mut reports = self.peers.iter().filter_map(|peer| self.report_of(peer));
+        reports.any(|it| it.primary.is_some() && !it.has_former_volumes)
     }
 
     /// Returns the report of `peer` if it has this node's configuration.

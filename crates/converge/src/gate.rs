@@ -2,10 +2,12 @@
 
 use hotspare_bus::jobs;
 use hotspare_config::Group;
+use hotspare_config::parts::Parts;
 use hotspare_core::resources::{ResourceId, ResourceSet};
 use hotspare_ipc::ControlRequest;
 use hotspare_ipc::gate_files::{GENERATED, file, open_file, suspendable_marker};
 use hotspare_node::control;
+use hotspare_node::units::is_running;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, wait};
 use hotspare_units::names::UnitNames;
@@ -30,23 +32,25 @@ fn save_resources(group: &str, resources: &ResourceSet) -> Result {
     files::write(file(group, "resources"), ids.join(","), 0o644)
 }
 
+/// Asks for a lease that also covers `group`, and fails until the voters have granted it.
+pub fn cover(group: &Group) -> Result {
+    let all = &resources(&group.name) | &group.resources();
+    let request = ControlRequest::Cover {
+        group: group.name.clone(),
+        resources: all.iter().map(|id| id.0).collect(),
+    };
+    control::into_result(control::call(&request)?).map(drop)
+}
+
 /// Makes the lease and the gate cover `after` as well as `before`. Only then may an addition start (G4).
 pub fn widen(before: &Group, after: &Group) -> Result {
     let name = &after.name;
-    let all = &resources(name) | &after.resources();
-    let request = ControlRequest::Cover {
-        group: name.clone(),
-        resources: all.iter().map(|id| id.0).collect(),
-    };
     let timeout = RELOAD_TIMEOUT + after.timetable.lease;
-    let cover = || {
-        let ask = || control::call(&request).and_then(control::into_result);
-        wait::poll(timeout, 100, ask, Result::is_ok)
-    };
+    let await_grant = || wait::poll(timeout, 100, || cover(after), Result::is_ok);
     // A lease client that restarts in between reads the file, and one that has restarted before is asked again.
-    cover()?;
-    save_resources(name, &all)?;
-    cover()?;
+    await_grant()?;
+    save_resources(name, &(&resources(name) | &after.resources()))?;
+    await_grant()?;
 
     let added = after
         .addresses
@@ -57,10 +61,20 @@ pub fn widen(before: &Group, after: &Group) -> Result {
     set_addresses(&both)
 }
 
-/// Releases what only `before` had, once that has stopped.
-pub fn narrow(before: &Group, after: &Group) -> Result {
+/// Releases what only `before` had, and the `former` members, once they have stopped. Another group may then use them,
+/// so a unit stays covered while it runs, or is still one of the `members`.
+pub fn narrow(before: &Group, after: &Group, former: &Parts, members: &Parts) -> Result {
     set_addresses(after)?;
-    let removed = &before.resources() - &after.resources();
+    let mut removed = before.resources();
+    for unit in before.units.iter().chain(former) {
+        let id = ResourceId::from_name(unit);
+        if members.contains(unit) || is_running(unit) {
+            removed.remove(&id);
+        } else {
+            removed.insert(id);
+        }
+    }
+    let removed = &removed - &after.resources();
     save_resources(&after.name, &(&resources(&after.name) - &removed))
 }
 

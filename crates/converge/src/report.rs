@@ -22,6 +22,9 @@ pub struct Report {
     pub is_ready: bool,
     /// Its backing files have their declared sizes.
     pub has_grown: bool,
+    /// The primary still writes to a volume that its configuration lacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_former_volumes: bool,
     /// The volume sizes for the replicas that new candidates should create, once the primary has settled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeMap<u32, u64>>,

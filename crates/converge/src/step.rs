@@ -134,6 +134,10 @@ fn units_of(parts: &Parts) -> Vec<String> {
     hotspare_config::parts::units(parts).cloned().collect()
 }
 
+fn is_gated(unit: &str) -> bool {
+    std::path::Path::new(&unit_block::gate(unit)).exists()
+}
+
 fn has_failed(unit: &str) -> bool {
     Unit::read(unit).is_ok_and(|it| it.state() == "failed")
 }
@@ -143,6 +147,8 @@ struct Step {
     before: Group,
     after: Group,
     loaded: Deployed,
+    /// The units and addresses that go to another group.
+    moved: Parts,
     transition: Transition,
 }
 
@@ -157,6 +163,7 @@ impl Step {
         Ok(Step {
             transition: Transition::between(&before, &after),
             loaded: generated(name)?,
+            moved: config.owned_elsewhere(name, &before.parts()),
             plan,
             before,
             after,
@@ -295,14 +302,15 @@ impl Step {
 
         // NixOS has already dropped the members that its switch has removed.
         let mut leaving = &had_parts - &related("ConsistsOf")?;
-        leaving.extend(units_of(&(&had_members - &deployed.in_effect)));
+        let former = Parts::from_iter(units_of(&(&had_members - &deployed.in_effect)));
+        leaving.extend(former.iter().cloned());
         self.stop(&leaving)?;
         self.start_storage()?;
         establish(name, &(&deployed.in_effect - &self.plan.untried))?;
         self.save_parts(deployed.in_effect.clone(), deployed.held_back.clone())?;
         self.start(&deployed, &had_wants, &related("Wants")?)?;
 
-        gate::narrow(&self.before, &self.after)?;
+        gate::narrow(&self.before, &self.after, &former, &deployed.in_effect)?;
         control::reconfigure()?;
         Job::Start.queue(&["hotspare-leased.service"]) // it wants the new checks
     }
@@ -335,11 +343,12 @@ impl Step {
 
     /// Tells the lease client of the new volumes, which it must know before they are promoted.
     fn announce_volumes(&self, unused: &[&Volume]) -> Result {
+        let has_set = self.before.has_data() || volumes::has_recorded_set(&self.after.name);
         if self.new_volumes().next().is_some() {
             control::reconfigure()?;
         }
         match unused.first() {
-            Some(volume) if self.before.has_data() => {
+            Some(volume) if has_set => {
                 volumes::record_alone(&self.after, volume, &self.plan.me, self.plan.epoch)
             }
             _ => Ok(()),
@@ -348,14 +357,19 @@ impl Step {
 
     fn stop(&self, leaving: &Parts) -> Result {
         let transition = &self.transition;
-        // A unit may also have left because it is now shared, or has joined another group.
+        let former_volumes = Vec::from_iter(self.before.volumes_missing_in(&self.after));
+        // A unit may also have left because it is now shared, or is an implicit member of another group.
         let is_blocked = |unit: &String| {
-            let is_gated = std::path::Path::new(&unit_block::gate(unit)).exists();
-            !is_gated && (self.after.held_back.contains(unit) || !unit_block::read(unit).is_empty())
+            !is_gated(unit)
+                && (self.after.held_back.contains(unit) || !unit_block::read(unit).is_empty())
         };
+        // The group to which a unit moves already gates it and its helpers, unless that group runs here.
+        let is_moved =
+            |unit: &String| self.moved.contains(unit) || !self.moved.is_empty() && is_gated(unit);
         let stops = leaving
             .iter()
-            .filter(|unit| is_own_unit(unit) || is_blocked(unit))
+            .filter(|unit| is_own_unit(unit) || is_blocked(unit) || is_moved(unit))
+            .filter(|unit| former_volumes.iter().all(|it| it.unit() != **unit))
             .filter(|unit| !unit.ends_with(".mount") && !transition.renumbered.contains(unit))
             .chain(&transition.stops)
             .filter(|unit| is_running(unit));
@@ -386,10 +400,11 @@ impl Step {
             {
                 Job::Stop.run(&[&mount.unit()])?;
             } else if directories::is_mounted(&mount.mount_point) {
+                volumes::stop_if_running(&UnitNames(&self.before).of_mount("writeback", mount))?;
                 process::run("umount", &["--lazy", &mount.mount_point])?;
             }
         }
-        Ok(())
+        former_volumes.into_iter().try_for_each(volumes::release)
     }
 
     fn start_storage(&self) -> Result {

@@ -59,6 +59,9 @@ impl Transition {
                 self.unmounts.push(mount.clone());
             }
         }
+        let removed = before.volumes_missing_in(after);
+        self.unmounts
+            .extend(removed.flat_map(|it| it.file_systems()).cloned());
         self.unmounts
             .sort_by(|a, b| b.mount_point.cmp(&a.mount_point));
     }
@@ -141,6 +144,12 @@ mod tests {
             );
             assert_eq!(needs_new_term(&before, &volume(&after)), None);
         }
+        let removal = Transition::between(&before, &group(""));
+        assert_eq!(
+            (removal.restarts_services, removal.unmounts.len()),
+            (false, 2)
+        );
+        assert_eq!(needs_new_term(&before, &group("")), None);
         assert_eq!(
             needs_new_term(&before, &volume("frontend socket")),
             Some("volumes")

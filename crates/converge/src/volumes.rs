@@ -1,11 +1,14 @@
-//! Creates and enlarges this node's replicas: those of a volume with a `create` line, and those of a new candidate.
+//! Creates, enlarges and releases this node's replicas. It creates those of a volume with a `create` line, and those of
+//! a new candidate.
 
 use crate::report::hash;
 use hotspare_backing::{length, offline};
+use hotspare_bus::jobs::Job;
 use hotspare_config::{Config, Group, PATH, Volume};
 use hotspare_daemon::{active_config, say};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_node::revisions::RevisionStore;
+use hotspare_node::units::is_running;
 use hotspare_node::{control, edit};
 use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};
@@ -75,6 +78,56 @@ pub fn check(volume: &Volume, me: &str) -> Result {
         No,
         "cannot create volume {name}: {path} does not exist"
     );
+    Ok(())
+}
+
+/// Fails if `volume` returns to a group whose other volumes have gone on without it. Its replicas then count as
+/// restored from a snapshot, and no node could start the group (R12).
+pub fn ensure_never_removed(volume: &Volume) -> Result {
+    let name = &volume.name;
+    let has_volume = |config: &Config| config.volume(name).is_some();
+    let mut earlier = revisions().into_iter().rev().skip_while(has_volume);
+    ensure!(
+        !earlier.any(|it| has_volume(&it)),
+        No,
+        "volume {name} was removed, and its replicas are outdated; give it another name and backing, and then copy \
+         the files from the old backing"
+    );
+    Ok(())
+}
+
+/// Returns whether the local voter records an in-sync set for `group`. It outlives the group's last volume.
+pub fn has_recorded_set(group: &str) -> bool {
+    let voter = hotspare_node::active::voter_status();
+    let record = voter.as_ref().and_then(|it| it.group(group)?.record());
+    record.is_some_and(|it| !it.copies.is_empty())
+}
+
+/// Returns the configurations that this node has applied, with the oldest first.
+fn revisions() -> Vec<Config> {
+    let texts = RevisionStore::system().texts();
+    texts.iter().filter_map(|it| edit::parse(it).ok()).collect()
+}
+
+pub fn stop_if_running(unit: &str) -> Result {
+    if is_running(unit) {
+        Job::Stop.run(&[unit])?;
+    }
+    Ok(())
+}
+
+/// Closes a volume that has left the configuration, and then stops its replication. Its backing stays as it is.
+pub fn release(volume: &Volume) -> Result {
+    stop_if_running(&volume.unit())?;
+    stop_if_running(&engine(volume))
+}
+
+/// Releases a volume that no step has released. The lease client still has it if a lease term has ended before that.
+pub fn release_leftover(volume: &Volume) -> Result {
+    if is_running(&engine(volume)) {
+        release(volume)?;
+        control::reconfigure()?;
+    }
     Ok(())
 }
 
@@ -159,8 +212,7 @@ pub fn offers(config: &Config, missing: &[(&Volume, &String)]) -> Option<BTreeMa
     if missing.is_empty() {
         return Some(BTreeMap::new());
     }
-    let texts = RevisionStore::system().texts();
-    let earlier = Vec::from_iter(texts.iter().filter_map(|it| edit::parse(it).ok()));
+    let earlier = revisions();
     missing
         .iter()
         .filter(|(volume, node)| is_newcomer(config, &earlier, volume, node))

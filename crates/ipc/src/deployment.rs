@@ -91,6 +91,9 @@ pub fn in_effect(group: &Group) -> Group {
     let pairs = group.probes.iter().zip(&running.probes);
     let same = pairs.take_while(|(new, old)| new == old).count();
     group.probes.truncate(same);
+    // The voters must record the state of a removed volume's replicas until it is closed.
+    let former = Vec::from_iter(running.volumes_missing_in(&group).cloned());
+    group.volumes.extend(former);
     group
 }
 

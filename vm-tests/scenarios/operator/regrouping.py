@@ -24,7 +24,7 @@ beta.succeed("systemd-run -q --unit=job hotspare-lease hold jobs -- touch /run/h
 with subtest("the new group waits while the old one runs, although every voter has the new file"):
     for node in (alpha, beta, witness):
         node.copy_text(FILE, second)
-    t.assertIn("default will restart", alpha.succeed("hotspare apply --dry-run"))
+    t.assertIn("without a switchover", alpha.succeed("hotspare apply --dry-run"))
     alpha.succeed("systemctl stop hotspare-converge; hotspare apply --no-reload; systemctl restart hotspare-arbiter")
     witness.succeed("hotspare apply")
     beta.succeed("hotspare apply")
@@ -34,16 +34,16 @@ with subtest("the new group waits while the old one runs, although every voter h
     beta.fail("systemctl is-active nginx")
     t.assertEqual(client.succeed(SERVES).strip(), "alpha")
 
-with subtest("the old group restarts without them as soon as its primary has the new file"):
-    alpha.succeed("hotspare apply")
+with subtest("the old group releases them in its term as soon as its primary follows the new file"):
+    alpha.succeed("hotspare apply; systemctl start hotspare-converge")
     beta.wait_until_succeeds(HAS_ADDRESS, 60)
     alpha.fail(HAS_ADDRESS)
     alpha.fail("systemctl is-active nginx")
     client.wait_until_succeeds(f"{SERVES} | grep beta")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-arbiter | grep 'default: recorded .* in epoch 2'")
+    alpha.fail("journalctl -o cat -u hotspare-arbiter | grep 'default: recorded .* in epoch 2'")
 
 with subtest("the moved unit does not start beside its old group"):
-    alpha.wait_until_succeeds("hotspare switchover --to alpha", 60)
+    alpha.wait_for_unit("other.service")
     alpha.succeed("systemctl start nginx")
     alpha.fail("systemctl is-active nginx")
 

@@ -1,4 +1,4 @@
-//! Tells the voters which resources this node's requests cover, and restarts a group whose resources have moved (G3).
+//! Tells the voters which resources this node's requests cover, and restarts a group that cannot follow a move (G3).
 
 use super::gate_files::{file, is_stale};
 use super::{GroupAction, GroupDriver};
@@ -24,7 +24,7 @@ pub struct RunningGroup {
     /// When its gate saved the configuration, which identifies the lease term.
     started: SystemTime,
     resources: ResourceSet,
-    /// The resources that the active configuration moves into or out of it.
+    /// The resources that the active configuration moves into or out of it, and that need a new term.
     moved: Vec<MovedResource>,
 }
 
@@ -48,7 +48,7 @@ impl RunningGroup {
                 resources: group.resources(),
                 moved: moved
                     .iter()
-                    .filter(|it| it.from == name || it.to == name)
+                    .filter(|it| it.restarts_groups && (it.from == name || it.to == name))
                     .cloned()
                     .chain(lost_member(&name, saved, active))
                     .collect(),
@@ -81,6 +81,7 @@ fn lost_member(from: &str, saved: &Config, active: &Config) -> Option<MovedResou
             name: to.units.iter().find(is_moved)?.clone(),
             from: from.into(),
             to: to.name.clone(),
+            restarts_groups: true,
         })
     })
 }

@@ -47,6 +47,7 @@ impl Monitor {
         };
 
         let saved = Deployed::saved(name).unwrap_or_default();
+        self.report.has_former_volumes = running.volumes_missing_in(group).next().is_some();
         let mut situation = self.observe(round, &(&established(name) | &saved.in_effect));
         // A volume that gains its mount shows only afterwards which directories it has.
         let is_unmounted = |bind: &BindMount| running.mounts().all(|it| *it != bind.parent);
@@ -86,6 +87,24 @@ impl Monitor {
                     .cloned(),
             );
         }
+        let config = &round.active.config;
+        let hands_over = !config.owned_elsewhere(name, &running.parts()).is_empty();
+        // The other group could not start it yet, and a standby that still lists it could not take over afterwards.
+        if hands_over && let Some(node) = straggler(&situation) {
+            let text =
+                format!("a unit or address moves to another group once {node} has that edit");
+            return Ok(Outcome::AwaitsNode(text));
+        }
+        // Two groups that exchange something must each give before they take.
+        let arrivals = round
+            .active
+            .arrivals(name, &(&situation.additions - &held_back));
+        let awaited = arrivals.first().filter(|_| {
+            !status.paused && (hands_over || gate::cover(&group.without(&held_back)).is_err())
+        });
+        if awaited.is_some() {
+            held_back.clone_from(&situation.additions);
+        }
         let after = group.without(&held_back);
         let is_due = active::needs_restart(&running, &after) || generated.held_back != held_back;
         if status.paused && (is_due || decision.is_err()) {
@@ -109,6 +128,10 @@ impl Monitor {
         self.report.primary = Some(situation.progress(&decision));
         self.breakage = find_breakage(round, &saved, &self.trial);
         obstacle.map_or(Ok(()), Err)?;
+        if let Some(part) = awaited {
+            let text = format!("{part} starts once its former group has released it");
+            return Ok(Outcome::Pending(Some(text)));
+        }
         match decision {
             Ok(_) if is_on_trial => self.settle(round, &running).map(|_| Outcome::Pending(None)),
             Ok(_) => self.settle(round, &running),
@@ -146,6 +169,9 @@ impl Monitor {
             ..
         } = round;
         self.maintain_replicas(round)?;
+        active
+            .former_volumes(group)
+            .try_for_each(volumes::release_leftover)?;
         if status.role != Role::Primary || !self.report.has_grown {
             return Ok(Outcome::Pending(None));
         }
@@ -214,6 +240,14 @@ impl Monitor {
     }
 }
 
+/// Returns a reachable candidate or voter that has another configuration.
+fn straggler(situation: &Situation) -> Option<String> {
+    let mut peers = situation.peers.iter();
+    let peer = peers.find(|it| situation.differs(it));
+    peer.map(|it| it.name.clone())
+        .or_else(|| active::voter_status()?.config_differs.pop())
+}
+
 /// Describes a unit that has worked before the last change and has failed since, or an addition of that change that
 /// will not work. The next primary would fail on that.
 fn find_breakage(round: &Round, saved: &Deployed, trial: &Trial) -> Option<String> {
@@ -241,6 +275,10 @@ fn check_volumes(round: &Round, situation: &Situation) -> Result {
     let volumes = round.group.volumes.iter();
     for volume in volumes.filter(|it| situation.volumes.contains(&it.part())) {
         volumes::check(volume, &situation.me)?;
+        let has_others = round.group.volumes.len() > situation.volumes.len();
+        if has_others && situation.existing.contains(&volume.part()) {
+            volumes::ensure_never_removed(volume)?;
+        }
         for place in volume.file_systems().map(|it| &it.mount_point) {
             ensure!(
                 situation.existing.contains(&volume.part())

@@ -119,6 +119,23 @@ impl Monitor {
         }
 
         self.maintain_replicas(round)?;
+        // This node stays in sync only while it replicates every volume that the primary uses.
+        for volume in round.active.former_volumes(group) {
+            if situation.has_primary_closed_volumes() {
+                volumes::release_leftover(volume)?;
+            } else if is_running(&volumes::engine(volume)) {
+                let name = &volume.name;
+                let text = format!("volume {name} is replicated until the primary has removed it");
+                let mut peers = situation.peers.iter();
+                return Ok(match &round.status.holder {
+                    Some(holder) if peers.any(|it| it.name == *holder && situation.differs(it)) => {
+                        Outcome::AwaitsNode(text)
+                    }
+                    Some(_) => Outcome::Pending(Some(text)),
+                    None => Outcome::Deferred(Some(text)),
+                });
+            }
+        }
         Ok(if situation.additions.is_empty() && self.report.has_grown {
             Outcome::Settled(None)
         } else if self.report.has_grown {

@@ -3,14 +3,39 @@
 use super::leases::stop_first;
 use super::{Change, Origin, local_data, needs_command};
 use crate::{identity, registers};
-use hotspare_config::{Group, Volume};
+use hotspare_config::{Config, Frontend, Group, Volume};
 use hotspare_core::joining::JoinStage;
 use hotspare_core::membership::Membership;
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_ipc::GroupStatus;
 
-/// Refuses the removal of a volume that is in use. The state of its other replicas could no longer be recorded.
+/// Returns whether `after` removes the volume `name` in a way that its group can follow while it runs. Nothing tells
+/// which service needs a file system, so a unit must leave with it, and no other may take its place.
+#[must_use]
+pub fn can_leave(before: &Config, after: &Config, name: &str) -> bool {
+    let Some((old, volume)) = before.volume(name) else {
+        return false;
+    };
+    let Some(new) = after.group(&old.name) else {
+        return false;
+    };
+    // The primary can tell whether a device is open, but not who connects to a socket.
+    let is_plain_device = volume.mounts().next().is_none() && volume.frontend != Frontend::Socket;
+    let loses_unit = old.units.iter().any(|it| !new.units.contains(it));
+    let moves = before.moved_resources(after);
+    let adds_unit = new.units.iter().any(|it| !old.units.contains(it));
+    let adds_volume = after
+        .volumes()
+        .any(|(_, it)| before.volume(&it.name).is_none());
+    after.volume(name).is_none()
+        && (is_plain_device || loses_unit && !adds_unit)
+        && !adds_volume
+        && moves.iter().all(|it| it.from != old.name)
+        && old.candidates == new.candidates
+}
+
+/// Refuses the removal of a volume that is in use, unless its services leave with it and all its replicas are in sync.
 #[must_use]
 pub fn volume_in_use(change: &Change) -> Option<String> {
     let Change {
@@ -18,22 +43,41 @@ pub fn volume_in_use(change: &Change) -> Option<String> {
         after,
         facts,
     } = *change;
-    let served = facts
-        .open_volumes
-        .iter()
-        .find(|name| after.volume(name).is_none())?;
-    let keep = if facts.is_generated {
+    let refusal = |name: &String| {
+        let (group, volume) = before.volume(name)?;
+        if !can_leave(before, after, name) {
+            return Some(needed_volume(group, name, facts.is_generated));
+        }
+        // Without the volume, nothing could bring that node back into the in-sync set, or mark its replica as outdated.
+        let in_sync = &facts.group(&group.name)?.copies;
+        let mut nodes = group.candidates.iter();
+        let behind =
+            nodes.find(|it| !in_sync.contains(it) && !volume.asynchronous.nodes.contains(it))?;
+        (facts.origin != Origin::Load).then(|| {
+            format!(
+                "cannot remove volume \"{name}\" while {behind} is not in sync\nWait until `hotspare status` shows it \
+                 in sync, or remove it from the candidates first."
+            )
+        })
+    };
+    let open = facts.open_volumes.iter();
+    open.filter(|name| after.volume(name).is_none())
+        .find_map(refusal)
+}
+
+fn needed_volume(group: &Group, name: &str, is_generated: bool) -> String {
+    let keep = if is_generated {
         "restore its options, and follow \"Move state to other storage\" in nixos-services.md"
             .into()
     } else {
-        format!("undo the edit and run: hotspare volume remove {served}")
+        format!("undo the edit and run: hotspare volume remove {name}")
     };
-    let stop = before.volume(served).map(|(group, _)| stop_first(group));
-    Some(format!(
-        "cannot remove volume \"{served}\" while its group runs\nTo keep its data, {keep}\nTo rename it or continue \
-         without it, stop the group first. {}",
-        stop.unwrap_or_default()
-    ))
+    format!(
+        "cannot remove volume \"{name}\" while its group runs: a service may still need it\nRemove that service in the \
+         same edit, and add or move nothing in it. If no service uses the volume, remove only its mounts first.\nTo keep the \
+         service and its data, {keep}\nTo rename the volume, stop the group first. {}",
+        stop_first(group)
+    )
 }
 
 pub(super) fn left_behind(change: &Change) -> Vec<String> {

@@ -309,6 +309,53 @@ fn a_voter_in_quarantine_protects_the_recorded_holder() {
 }
 
 #[test]
+fn an_open_volume_leaves_only_with_a_unit_and_while_all_replicas_are_in_sync() {
+    let refusal = |volume: &str, after: &str, copies: &str| {
+        let config = |lines: &str| {
+            read(&format!(
+                "{THREE}\ngroup g {{ candidates alpha beta; unit a.service; {lines} }}"
+            ))
+        };
+        let before = config(&format!(
+            r#"unit b.service; volume v {{ backing "/dev/v"; {volume} }}"#
+        ));
+        let group = GroupStatus {
+            name: "g".into(),
+            copies: copies.split(' ').map(Into::into).collect(),
+            ..GroupStatus::default()
+        };
+        let facts = Facts {
+            origin: Origin::Apply,
+            open_volumes: vec!["v".into()],
+            lease: Some(NodeStatus {
+                groups: vec![group],
+                ..NodeStatus::default()
+            }),
+            ..Facts::default()
+        };
+        refusals(&before, &config(after), &facts).concat()
+    };
+    let mounted = r#"mount "/srv/v" type=ext4;"#;
+
+    assert_eq!(refusal(mounted, "", "alpha beta"), "");
+    assert_eq!(refusal("", "unit b.service", "alpha beta"), "");
+    assert!(refusal(mounted, "", "alpha").contains("beta is not in sync"));
+    for (volume, after) in [
+        (mounted, "unit b.service"),
+        (mounted, "unit c.service"),
+        (
+            mounted,
+            "}\ngroup h { candidates alpha beta; unit b.service",
+        ),
+        ("frontend socket;", "unit b.service"),
+        ("", r#"volume w { backing "/dev/v"; }"#),
+    ] {
+        let text = refusal(volume, after, "alpha beta");
+        assert!(text.contains("may still need it"), "{volume} {after}");
+    }
+}
+
+#[test]
 fn the_last_in_sync_replica_stays_a_candidate() {
     let before = parse(VOLUME).unwrap();
     let mut after = before.clone();
