@@ -155,8 +155,10 @@ pub fn apply_checked() -> Result {
 /// Applies `text`, for which the file stands, as a step of a plan. Only the command itself may undo it.
 pub fn apply_for_good(text: &str) -> Result {
     let (lock, generation) = begin()?;
-    let result = apply_generation(&lock, &generation.with_text(text.into())?);
-    lock.commit().and(result)
+    let generation = generation.with_text(text.into())?;
+    let result = apply_generation(&lock, &generation);
+    lock.commit().and(result)?;
+    stop_removed_volumes(&generation.config)
 }
 
 /// Applies `next`, which differs from the active generation only in the cluster's records. The file is left alone.
@@ -197,8 +199,18 @@ fn reload_systemd(config: &Config) -> Result {
     if unit::is_active("hotspare.target") {
         Job::Start.queue(&["hotspare.target"])?; // This node may need other daemons now.
     }
+    stop_removed_volumes(config)
+}
+
+/// Leaves the volumes that the primary must close first to hotspare-converge.service.
+fn stop_removed_volumes(config: &Config) -> Result {
+    let previous = Generation::previous();
     for name in removed_volumes(config, Path::new(REPLICAS_DIR)) {
-        Job::Stop.run(&[&format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
+        let can_leave = |it: &Generation| data::can_leave(&it.config, config, &name);
+        let is_open = Path::new(&format!("{REPLICAS_DIR}/{name}.open")).exists();
+        if !is_open && !previous.as_ref().is_some_and(can_leave) {
+            Job::Stop.run(&[&format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
+        }
     }
     Ok(())
 }

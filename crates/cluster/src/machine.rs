@@ -33,7 +33,7 @@ pub type Check = fn(&Change) -> Vec<String>;
 
 /// The checks of a NixOS switch. It may create units and interfaces, and derives mounts and sizes that a rollback
 /// must be able to restore.
-const BEFORE_SWITCH: &[Check] = &[backings, file_systems];
+const BEFORE_SWITCH: &[Check] = &[backings, file_systems, removed_volumes];
 pub const AFTER_SWITCH: &[Check] = &[missing_interfaces, addresses];
 /// The checks that `push` adds to those of `setup`, which find missing units and interfaces.
 pub const PUSH: &[Check] = &[
@@ -41,6 +41,7 @@ pub const PUSH: &[Check] = &[
     file_systems,
     sizes,
     directories,
+    removed_volumes,
     addresses,
     missing_programs,
     failing_checks,
@@ -304,17 +305,40 @@ fn file_systems(change: &Change) -> Vec<String> {
     pairs.filter_map(problem).collect()
 }
 
+/// Returns the listed units and the implicit members of `group`.
+fn all_units(group: &Group) -> Vec<String> {
+    let members = membership::gated(&[group]).into_values().flatten();
+    let members = members.map(|(unit, _)| unit);
+    group.units.iter().cloned().chain(members).collect()
+}
+
+/// Finds the remaining services that use a volume which would be closed under them.
+fn removed_volumes(change: &Change) -> Vec<String> {
+    let Change { before, after, .. } = *change;
+    let problem = |volume: &Volume| {
+        let device = std::fs::canonicalize(volume.content_device()).ok();
+        let device = device.map(|it| it.to_string_lossy().into_owned());
+        let mut places = Vec::from_iter(volume.mounts().map(|it| it.mount_point.clone()));
+        places.extend(device);
+        let unit_files = UnitFiles::system();
+        let is_user = |unit: &String| places.iter().any(|it| uses(&unit_files, after, unit, it));
+        let unit = all_units(after).into_iter().find(is_user)?;
+        let name = &volume.name;
+        Some(format!(
+            "{unit} uses volume {name}; keep the volume, or remove that unit too"
+        ))
+    };
+    let removed = before.volumes_missing_in(after);
+    removed
+        .filter(|_| change.is_primary)
+        .filter_map(problem)
+        .collect()
+}
+
 /// Finds the mounts that would take a remaining service's data away from it.
 fn directories(change: &Change) -> Vec<String> {
     let group = change.after;
-    let members = membership::gated(&[group]).into_values().flatten();
-    let units = Vec::from_iter(
-        group
-            .units
-            .iter()
-            .cloned()
-            .chain(members.map(|(unit, _)| unit)),
-    );
+    let units = all_units(group);
     let unit_files = UnitFiles::system();
     let mut lines = Vec::new();
 

@@ -205,7 +205,7 @@ pub fn needs_restart(running: &Group, wanted: &Group) -> bool {
 pub fn needs_new_term(before: &Group, after: &Group) -> Option<&'static str> {
     let has_other_devices = before.volumes.iter().any(|old| {
         let new = after.volumes.iter().find(|it| it.name == old.name);
-        new.is_none_or(|new| {
+        new.is_some_and(|new| {
             (new.frontend, &new.stack.key_file, &new.stack.volume_group)
                 != (old.frontend, &old.stack.key_file, &old.stack.volume_group)
         })
