@@ -216,10 +216,14 @@ impl GroupDriver {
     /// Describes why the local replica cannot be promoted.
     pub(super) fn replica_problem(&self, status: &Status, me: &Node) -> Option<Reason> {
         if let Some(generation) = status.unconfigured_data {
-            let text = format!(
-                "it lacks data that the voters record for this group (if the volume or replica was removed on \
-                 purpose, add `removed-data \"{generation:x}\"` to the group)"
-            );
+            let text = if self.config.held_back.is_empty() {
+                format!(
+                    "its configuration lacks the group's volume or replica (deploy the primary's configuration; only \
+                     if that lacks it too, add `removed-data \"{generation:x}\"` to the group)"
+                )
+            } else {
+                "the group's new storage is not in effect on it yet".into()
+            };
             return Some(Reason::new(Cause::Replica, text));
         }
         let data = status.data?;
