@@ -34,7 +34,9 @@ def gated_units(generator: Path, host: dict[str, Any]) -> set[str]:
                 (work / "units" / links / name).symlink_to(f"../{name}")
         arguments = [f"{work}/out", f"--config={work}/cluster.kdl", "--node=alpha", f"--active={work}/none"]
         subprocess.run([generator, *arguments], env={"SYSTEMD_UNIT_PATH": str(work / "units")}, check=True)
-        return {file.parent.stem for file in work.glob("out/*.d/50-hotspare.conf") if "ConditionPathExists" in file.read_text()}
+        # Until the first import, a member has the drop-in that holds it back instead.
+        drop_ins = [*work.glob("out/*.d/50-hotspare.conf"), *work.glob("out/*.d/50-hotspare-waiting.conf")]
+        return {file.parent.stem for file in drop_ins if "ConditionPathExists" in file.read_text()}
 
 
 class RealChecks:

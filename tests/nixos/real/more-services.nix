@@ -5,6 +5,7 @@
     state = [ "mosquitto" ];
     local = [
       "firewalld.service"
+      "nftables.service"
       "tailscaled.service"
       "wg-quick-wg0.service"
     ];
