@@ -69,16 +69,18 @@ with subtest("a misspelt network is reported, and costs no failover"):
     site.wait_until_in_effect(60)
     wait_for_commit()
 
-with subtest("the standby refuses what the primary refuses"):
-    systems = site.build(base | {"later", "port"})
-    for node in (beta, alpha):
-        t.assertIn("cluster port", node.fail(switch_command(systems[node.name]) + " 2>&1"))
-    site.wait_until_in_effect(10)
-
-with subtest("one deployment removes a volume, with the primary last"):
-    site.features = base | {"later"}
-    site.deploy(site.features - {"blank"}, "last")
-    for node in (alpha, beta):
-        node.wait_until_fails("systemctl is-active hotspare-replicate@media")
-        node.succeed("test -s /var/lib/hotspare-replicate/media.img")
+for change, reason in (({"port"}, "cluster port"), ({"blank"}, "cannot remove volume")):
+    with subtest(f"the standby refuses what the primary refuses: {reason}"):
+        systems = site.build((base | {"later"}) ^ change)
+        for node in (beta, alpha):
+            t.assertIn(reason, node.fail(switch_command(systems[node.name]) + " 2>&1"))
+        site.wait_until_in_effect(10)
 t.assertEqual(invocations(alpha, "cluster-lease.service", "wiki.service"), gate)
+
+with subtest("the printed commands remove the volume"):
+    alpha.succeed("hotspare pause && systemctl start cluster-standby.target")
+    site.features = (base | {"later"}) - {"blank"}
+    site.switch(site.features, beta, alpha, witness)
+    alpha.wait_until_succeeds("hotspare resume")
+    site.wait_until_in_effect(60)
+    alpha.succeed("test -s /var/lib/hotspare-replicate/media.img")
