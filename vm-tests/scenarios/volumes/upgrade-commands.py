@@ -40,8 +40,10 @@ with subtest("the new version replaces the disk of the release, and resyncs it")
     run(beta, "hotspare volume replace-disk data alpha --disk /var/lib/other.img")
     expect_protected(beta, alpha)
 
-with subtest("the release replaces the disk of the new version, and resyncs it"):
-    run(witness, "hotspare volume replace-disk data beta --disk /var/lib/other.img")
+with subtest("the new version replaces its own disk, which the release refuses to do"):
+    command = "hotspare volume replace-disk data beta --disk /var/lib/other.img"
+    refuse(witness, command, "no changes were made")
+    run(beta, command)
     expect_protected(alpha, beta)
 
 with subtest("the primary is upgraded while its service writes"):
