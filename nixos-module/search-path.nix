@@ -23,6 +23,7 @@ let
       pkgs.lvm2
       pkgs.util-linux
     ]
+    ++ lib.optional (cfg.enable && (topology.localVolumes != [ ] || !topology.usesOptions)) pkgs.rsync
     ++ [ "/run/current-system/sw" ];
   };
 

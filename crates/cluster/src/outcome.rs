@@ -6,9 +6,10 @@ use hotspare_ipc::activation::Progress;
 use hotspare_node::edit::parse;
 use hotspare_os::{prelude::*, wait};
 use hotspare_remote::NodeRequest;
+use hotspare_ui::progress::ProgressBar;
 use std::time::Duration;
 
-/// A large import takes longer, and continues without the command.
+/// It begins again whenever an import advances.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Returns whether the nodes, each with this progress, will come no further by themselves.
@@ -16,9 +17,16 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 pub fn is_final(all: &[Progress], has_all_nodes: bool) -> bool {
     match all.iter().max() {
         Some(Progress::Undone(_)) => all.iter().all(|it| matches!(it, Progress::Undone(_))),
-        Some(Progress::Applying) => false,
+        Some(Progress::Applying | Progress::Copying(_)) => false,
         Some(Progress::AwaitsNode(_)) => !has_all_nodes,
         _ => true,
+    }
+}
+
+fn copied(all: &[Progress]) -> Option<u64> {
+    match all.iter().max()? {
+        Progress::Copying(percent) => Some(*percent),
+        _ => None,
     }
 }
 
@@ -33,7 +41,7 @@ impl Rollout {
         let candidates = Vec::from_iter(names.filter(|it| config.groups_of(it).next().is_some()));
         let is_final = |all: &Vec<Progress>| is_final(all, self.unreachable.is_empty());
         let mut lost = None;
-        let ask_all = || {
+        let mut ask_all = || {
             lost = None;
             let ask = |name: &&String| {
                 self.hosts
@@ -49,7 +57,22 @@ impl Rollout {
             };
             candidates.iter().filter_map(ask).collect()
         };
-        let all = wait::poll(TIMEOUT, 300, ask_all, is_final);
+        let (mut bar, mut shown) = (ProgressBar::new("copying the data"), None);
+        let all = loop {
+            let has_advanced = |all: &Vec<Progress>| copied(all) > shown;
+            let all = wait::poll(TIMEOUT, 300, &mut ask_all, |it| {
+                is_final(it) || has_advanced(it)
+            });
+            let Some(percent) = copied(&all).filter(|_| has_advanced(&all)) else {
+                break all;
+            };
+            bar.set(percent);
+            shown = Some(percent);
+        };
+        if shown.is_some() && all.iter().all(|it| *it == Progress::InEffect) {
+            bar.set(100);
+        }
+        drop(bar);
 
         match all.iter().max() {
             Some(Progress::Undone(why)) if is_final(&all) => {
@@ -108,6 +131,7 @@ mod tests {
             (vec![], true, true),
             (vec![InEffect, Deferred(text())], true, true),
             (vec![InEffect, Applying], false, false),
+            (vec![Copying(5), Applying], false, false),
             (vec![InEffect, AwaitsNode(text())], false, true),
             (vec![Applying, Failed(text())], true, true),
             (vec![InEffect, undone()], false, false),

@@ -1,10 +1,8 @@
-//! The local side of a group's new bind mounts: their data, their users and their import.
+//! The local side of a group's new bind mounts: their data and their users.
 
 use hotspare_cluster::machine;
 use hotspare_config::parts::{Parts, other_state_directory};
 use hotspare_config::{BindMount, Group};
-use hotspare_daemon::say;
-use hotspare_os::prelude::*;
 use hotspare_os::{mounts, process};
 use hotspare_state::Spec;
 use hotspare_units::unit_files::UnitFiles;
@@ -58,7 +56,7 @@ pub fn usage(directory: &str) -> u64 {
     count("-B1", directory)
 }
 
-fn count(unit: &str, directory: &str) -> u64 {
+pub fn count(unit: &str, directory: &str) -> u64 {
     let output = process::output("du", &["-sx", unit, "--", directory]).unwrap_or_default();
     output
         .split('\t')
@@ -72,69 +70,4 @@ pub fn remove_links(source: &str) {
     for link in paths(source).filter(|it| it.is_symlink()) {
         let _ = std::fs::remove_file(link);
     }
-}
-
-/// Fails if the import of `binds` would, so that no service is stopped in vain.
-pub fn check(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
-    let (mut needed, mut inodes) = (0, 0);
-    for bind in binds {
-        let root = &bind.parent.mount_point;
-        ensure!(is_mounted(root), No, "{root} is not mounted");
-        spec.map_or(Ok(()), |spec| {
-            spec.check_new_directory(&bind.mount.mount_point)
-        })?;
-        let Some(local) = local_data(bind, spec) else {
-            continue;
-        };
-        let local = local.to_string_lossy();
-        spec.map_or(Ok(()), |spec| spec.check_links(&local))?;
-        needed += usage(&local);
-        hotspare_volume_steps::ensure_free_space(root, needed).map_err(|failure| {
-            failure!(No, "cannot import {local}: {failure}; enlarge the volume")
-        })?;
-
-        // A file system that allocates its inodes on demand reports none.
-        inodes += count("--inodes", &local);
-        let stats = nix::sys::statvfs::statvfs(root.as_str()).reading(root)?;
-        let free = stats.files_free();
-        ensure!(
-            stats.files() == 0 || inodes <= free,
-            No,
-            "cannot import {local}: {root} needs {inodes} inodes, but only {free} are free; enlarge the volume"
-        );
-    }
-    Ok(())
-}
-
-/// Copies the local directories to the volume, or none of them. Their services run locally again after a failure, which
-/// would outdate a copy.
-pub fn import(binds: &[&BindMount], spec: Option<&Spec>) -> Result {
-    let id_map = spec.map_or_default(Spec::id_map);
-    for (done, bind) in binds.iter().enumerate() {
-        let local = local_data(bind, spec);
-        if let Some(local) = &local {
-            say!(
-                "copying {} to the volume; the original stays below the mount point",
-                local.display()
-            );
-        }
-        let local = local.unwrap_or_else(|| bind.mount.mount_point.clone().into());
-        let result = hotspare_state::import(
-            &local,
-            bind.parent.mount_point.as_ref(),
-            bind.source.as_ref(),
-            &id_map.at(&bind.mount.mount_point),
-        );
-        if result.is_err() {
-            for bind in &binds[..done] {
-                std::fs::remove_dir_all(&bind.source).cannot(
-                    Exit::IoErr,
-                    "remove",
-                    &bind.source,
-                )?;
-            }
-            return result;
-        }
-    }
-    Ok(())
 }

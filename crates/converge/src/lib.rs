@@ -11,6 +11,7 @@ mod decision;
 mod directories;
 pub mod export;
 mod gate;
+mod import;
 mod monitor;
 mod overrides;
 mod owner;

@@ -10,7 +10,7 @@ use crate::report::{Report, config_digest, hash};
 use crate::step::Plan;
 use crate::trial::{PROOF_TIME, Trial};
 use crate::volumes::{self, Replica};
-use crate::{Active, directories, is_switching};
+use crate::{Active, directories, import, is_switching};
 use hotspare_bus::jobs::Job;
 use hotspare_config::Group;
 use hotspare_config::parts::{PartKind, Parts};
@@ -65,6 +65,8 @@ enum Outcome {
     /// Everything is in effect, except for what a notice says.
     Settled(Option<String>),
     Pending(Option<String>),
+    /// A step has copied this percentage of its imports.
+    Copying(u64),
     /// Nothing happens here until another node has the configuration.
     AwaitsNode(String),
     /// Nothing happens here until the group's primary, or an administrator, goes ahead.
@@ -228,6 +230,10 @@ impl Monitor {
                     failed.map_or(Progress::Applying, Progress::Failed),
                 )
             }
+            Ok(Outcome::Copying(percent)) => {
+                let text = format!("copying data to the volume ({} %)", percent / 5 * 5);
+                (notice(&Some(text)), Progress::Copying(percent))
+            }
             Ok(Outcome::AwaitsNode(text)) => {
                 (notice(&Some(text.clone())), Progress::AwaitsNode(text))
             }
@@ -271,7 +277,7 @@ impl Monitor {
         if let Some((step, digest)) = &mut self.step {
             // A re-execution of systemd ends the child, but not the step.
             if matches!(step.try_wait(), Ok(None)) || is_running(&crate::step::unit(name)) {
-                return Ok(Outcome::Unchanged);
+                return Ok(import::progress(name).map_or(Outcome::Unchanged, Outcome::Copying));
             }
             let is_current = *digest == active.config.digest;
             self.step = None;
@@ -437,6 +443,11 @@ impl Monitor {
         let mut missing = Vec::new();
         let volumes = round.group.volumes.iter();
         for volume in volumes.filter(|it| round.generated.in_effect.contains(&it.part())) {
+            let holder = round.status.holder.as_ref();
+            if let Some(primary) = holder.filter(|_| is_served && !round.status.copies.contains(me))
+            {
+                volumes::recreate_if_abandoned(volume, me, primary)?;
+            }
             if volume.is_declared {
                 if is_served && volumes::replica(volume, me) == Replica::Missing {
                     volumes::create(volume, me, false)?;

@@ -97,7 +97,7 @@ impl Owner {
         };
         let (state, pending) = match progress {
             Progress::InEffect => ("in-effect", String::new()),
-            Progress::Applying => ("applying", String::new()),
+            Progress::Applying | Progress::Copying(_) => ("applying", String::new()),
             Progress::Deferred(why) => ("deferred", why),
             Progress::AwaitsNode(why) => ("awaits-node", why),
             Progress::Failed(why) => ("failed", why),

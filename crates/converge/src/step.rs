@@ -3,6 +3,7 @@
 //! A step runs in the group's slice, so it ends with the lease term. Each of its stages leaves a state from which
 //! this node, or the next primary, can start the group.
 
+use crate::import::Imports;
 use crate::transition::Transition;
 use crate::volumes::{self, Replica};
 use crate::{directories, gate};
@@ -18,7 +19,6 @@ use hotspare_node::control;
 use hotspare_node::units::{is_running, running_with_dependents};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, unit_block, wait};
-use hotspare_state::Spec;
 use hotspare_units::membership::{self, MemberKind};
 use hotspare_units::names::UnitNames;
 use serde::{Deserialize, Serialize};
@@ -185,15 +185,14 @@ impl Step {
 
     fn run(&self) -> Result<(), StepFailure> {
         let name = &self.after.name;
-        let spec = Spec::installed(name);
         let is_on_new_volume =
             |bind: &BindMount| self.new_volumes().any(|it| it.stack.binds.contains(bind));
         let known = self.before.storage_parts();
         let is_missing = |it: &&BindMount| {
             !known.contains(&it.part()) && !is_on_new_volume(it) && !directories::exists(it)
         };
-        let imports = Vec::from_iter(self.new_binds().filter(is_missing));
-        directories::check(&imports, spec.as_ref())?;
+        let imports = Imports::new(name, self.new_binds().filter(is_missing).collect())?;
+        imports.prepare()?;
 
         for volume in &self.after.volumes {
             let mut old = self
@@ -215,8 +214,7 @@ impl Step {
         }
 
         let stopped = self.stop_users()?;
-        let result =
-            directories::import(&imports, spec.as_ref()).and_then(|()| self.advance(&unused));
+        let result = imports.finish().and_then(|()| self.advance(&unused));
         let restarted = Job::Start.queue(&stopped);
         result.and(restarted).map_err(|failure| StepFailure {
             was_disruptive: !stopped.is_empty(),

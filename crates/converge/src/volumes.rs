@@ -4,7 +4,7 @@
 use crate::report::hash;
 use hotspare_backing::{length, offline};
 use hotspare_bus::jobs::Job;
-use hotspare_config::{Config, Group, PATH, Volume};
+use hotspare_config::{AbandonedGeneration, Config, Group, PATH, Volume};
 use hotspare_daemon::{active_config, say};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
 use hotspare_node::revisions::RevisionStore;
@@ -189,6 +189,25 @@ pub fn create(volume: &Volume, me: &str, is_first: bool) -> Result {
     reserve()?;
     run_create(volume, &flags)?;
     reserve()
+}
+
+/// Recreates a replica whose data `hotspare force` has given up for that of `primary`. The engine keeps what differs as
+/// a saved version. `volume restore` replaces the replicas by itself.
+pub fn recreate_if_abandoned(volume: &Volume, me: &str, primary: &str) -> Result {
+    let Some(decision) = &volume.abandon else {
+        return Ok(());
+    };
+    let found = offline::superblock(&volume.backings[me], &volume.name);
+    let is_abandoned = matches!(found, Ok(Some(it)) if it.generation == decision.generation)
+        && decision.to == primary
+        && decision.reason != AbandonedGeneration::RESTORED;
+    // While the engine is stopped, an administrator may be at work on the disk.
+    if !is_abandoned || !is_running(&engine(volume)) {
+        return Ok(());
+    }
+    Job::Stop.run(&[&engine(volume)])?;
+    let result = run_create(volume, &["--again"]);
+    Job::Start.run(&[&engine(volume)]).and(result)
 }
 
 pub fn offer_key(volume: &Volume, node: &str) -> u32 {

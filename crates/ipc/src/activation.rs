@@ -48,6 +48,8 @@ pub enum Progress {
     AwaitsNode(String),
     #[default]
     Applying,
+    /// The primary has copied this percentage of the data that it imports.
+    Copying(u64),
     Failed(String),
     Undone(Rejection),
 }

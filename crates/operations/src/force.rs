@@ -318,28 +318,8 @@ fn promote_replica(name: &str, reason: &str, confirmation: Confirmation) -> Resu
     }
 
     record_promotion(&config, &group.name, &all, generation, &me, reason)?;
-    say!(
-        "Then recreate the replicas on every other candidate:\n  {}",
-        recreate_commands(&names).join("\n  ")
-    );
+    say!("The other candidates keep their data as a saved version, and sync again.");
     Ok(Exit::Done)
-}
-
-/// Lists the commands that recreate a node's replicas. A running engine would keep the backing in use.
-fn recreate_commands(volumes: &[&str]) -> Vec<String> {
-    let engines = volumes
-        .iter()
-        .map(|name| format!("hotspare-replicate@{name}"))
-        .collect::<Vec<_>>()
-        .join(" ");
-    let mut commands = vec![format!("systemctl stop {engines}")];
-    commands.extend(
-        volumes
-            .iter()
-            .map(|name| format!("hotspare volume create {name} --again")),
-    );
-    commands.push(format!("systemctl start {engines}"));
-    commands
 }
 
 /// `--replica`: promotes this node's replica unit of group `name` when no in-sync replica is left.
@@ -471,21 +451,5 @@ fn log(what: &str, reason: &str, lost: &str) {
         &fields,
     ) {
         say_error!("hotspare: cannot write to the journal: {error}");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replicas_are_recreated_while_their_engines_are_stopped() {
-        let expected = [
-            "systemctl stop hotspare-replicate@data hotspare-replicate@log",
-            "hotspare volume create data --again",
-            "hotspare volume create log --again",
-            "systemctl start hotspare-replicate@data hotspare-replicate@log",
-        ];
-        assert_eq!(recreate_commands(&["data", "log"]), expected);
     }
 }

@@ -1,7 +1,8 @@
-//! Copies a local directory to a volume.
+//! Gives a local directory its place on a volume.
 
 use crate::host::{Host, LocalHost};
 use crate::{Spec, tree};
+use hotspare_config::digest;
 use hotspare_config::parts::other_state_directory;
 use hotspare_daemon::id_map::IdMap;
 use hotspare_os::{files, prelude::*};
@@ -9,7 +10,6 @@ use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// Returns whether the local `directory` contains data, other than the unchanged copies that tmpfiles rules have made.
 ///
@@ -21,25 +21,60 @@ pub fn has_data(directory: &Path, spec: Option<&Spec>) -> bool {
         || tree::has_data(&local_directory(directory), copies, &[])
 }
 
-/// Copies the local directory `from`, with its owners and attributes, to `to` below the mounted volume `root`. If it is
-/// missing, the copy is empty. The volume stores the owners as `id_map` translates them.
-///
-/// `to` appears only when it is complete and durable, and is never replaced, so an interrupted call can be repeated.
-pub fn import(from: &Path, root: &Path, to: &Path, id_map: &IdMap) -> Result {
-    if to.exists() {
-        return sync(root);
+/// The move of the local directory `from` to `to`, below the mounted volume `root`.
+pub struct Import<'a> {
+    pub from: PathBuf,
+    pub root: &'a Path,
+    pub to: &'a Path,
+    /// The volume stores the owners as this translates them.
+    pub id_map: IdMap,
+}
+
+impl Import<'_> {
+    /// Has `copy` bring the unfinished copy up to date. It receives the original and the copy.
+    pub fn stage(&self, copy: impl FnOnce(&Path, &Path) -> Result) -> Result {
+        if let Some(disk) = LocalHost::read()?.missing_disk(&self.from) {
+            let (from, disk) = (self.from.display(), disk.display());
+            fail!(TempFail, "cannot import {from}: {disk} is not mounted");
+        }
+        let from = local_directory(&self.from);
+        let staged = self.staged();
+        for (directory, mode) in [(&staging(self.root), 0o700), (&staged, 0o755)] {
+            if !directory.exists() {
+                create_directory(directory, mode).writing(directory)?;
+            }
+        }
+        let original = files::if_exists(fs::metadata(&from)).reading(&from)?;
+        if original.is_some_and(|it| it.is_dir()) {
+            copy(&from, &staged)?;
+        }
+        Ok(())
     }
-    if let Some(disk) = LocalHost::read()?.missing_disk(from) {
-        fail!(
-            TempFail,
-            "cannot import {}: {} is not mounted",
-            from.display(),
-            disk.display()
-        );
+
+    /// Puts the copy in its place, where it appears only when it is durable. It never replaces a directory.
+    pub fn finish(&self) -> Result {
+        if let Some(parent) = self.to.parent() {
+            let from = local_directory(&self.from);
+            create_parents(&from, self.root, parent, &self.id_map).writing(parent)?;
+        }
+        sync(self.root)?;
+        if !self.to.exists() {
+            fs::rename(self.staged(), self.to).writing(self.to)?;
+        }
+        sync(self.root)
     }
-    stage(&local_directory(from), root, to, id_map)?;
-    fs::rename(staging(root), to).writing(to)?;
-    sync(root)
+
+    fn staged(&self) -> PathBuf {
+        let name = digest(self.to.as_os_str().as_encoded_bytes());
+        staging(self.root).join(format!("{name:x}"))
+    }
+}
+
+/// Deletes the unfinished copies on the volume at `root`, which would keep it full.
+pub fn discard_imports(root: &Path) -> Result {
+    let staging = staging(root);
+    let result = files::if_exists(fs::remove_dir_all(&staging));
+    result.map(drop).cannot(Exit::IoErr, "remove", &staging)
 }
 
 /// Returns the directory that holds the local files of a state directory. After a change of `DynamicUser=`, they stay
@@ -59,45 +94,6 @@ fn staging(root: &Path) -> PathBuf {
     root.join(".hotspare-import")
 }
 
-/// Makes a durable copy of `from` under a temporary name, and creates the parents of `to`.
-fn stage(from: &Path, root: &Path, to: &Path, id_map: &IdMap) -> Result {
-    let staging = staging(root);
-    let clear =
-        || files::if_exists(fs::remove_dir_all(&staging)).cannot(Exit::IoErr, "remove", &staging);
-    clear()?;
-    if let Some(parent) = to.parent() {
-        create_parents(from, root, parent, id_map).writing(parent)?;
-    }
-    if files::if_exists(fs::metadata(from))
-        .reading(from)?
-        .is_some_and(|it| it.is_dir())
-    {
-        let copied = copier(root, id_map)
-            .arg("-aT")
-            .arg(from)
-            .arg(&staging)
-            .read();
-        // A partial copy would keep the volume full.
-        copied.inspect_err(|_| drop(clear()))?;
-    } else {
-        create_directory(&staging, 0o755).writing(&staging)?;
-    }
-    sync(root)
-}
-
-/// Returns `cp`. If IDs are translated, it writes through a mount of its own that does so, which also covers ACLs.
-fn copier(root: &Path, id_map: &IdMap) -> Command {
-    let Some(option) = id_map.mount_option() else {
-        return Command::new("cp");
-    };
-    let script = r#"mount --bind -o "$0" "$1" "$1" && shift && exec cp "$@""#;
-    let mut command = Command::new("unshare");
-    command
-        .args(["--mount", "/bin/sh", "-c", script, &option])
-        .arg(root);
-    command
-}
-
 /// Creates `directory` and its parents like the local parents of `from`. Their permissions may be all that protects
 /// its files.
 fn create_parents(from: &Path, root: &Path, directory: &Path, id_map: &IdMap) -> io::Result<()> {
@@ -109,7 +105,7 @@ fn create_parents(from: &Path, root: &Path, directory: &Path, id_map: &IdMap) ->
     create_parents(from, root, parent.ok_or(io::ErrorKind::NotFound)?, id_map)?;
 
     // An interruption must not leave it with other permissions.
-    let staging = staging(root);
+    let staging = staging(root).join("parent");
     let local = Path::new("/").join(relative);
     if local == Path::new("/var/lib/private") {
         create_directory(&staging, 0o700)?;

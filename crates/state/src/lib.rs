@@ -27,7 +27,7 @@ mod tests;
 mod tree;
 mod version;
 
-pub use import::{has_data, import};
+pub use import::{Import, discard_imports, has_data};
 pub use manifest::Manifest;
 pub use spec::Spec;
 

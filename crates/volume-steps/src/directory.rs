@@ -8,7 +8,7 @@ use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
-use hotspare_protocol::volume::{Account, CopyPass, DataFacts, MigrationRole};
+use hotspare_protocol::volume::{Account, CopyPass, DataFacts, MigrationRole, report_progress};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -256,6 +256,7 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64> {
                 to,
                 scratch: &local.runtime_path(&dir.key("import")),
                 backup: None,
+                progress: &report_progress,
             }
             .run(pass)
         })

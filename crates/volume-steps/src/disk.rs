@@ -248,10 +248,7 @@ pub fn with_mounted<T>(
     work: impl FnOnce(&str) -> Result<T>,
 ) -> Result<T> {
     probe::ensure_unused(local.backing()?)?;
-    // In a private mount namespace, the kernel unmounts the backing even if this process is killed.
-    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)
-        .context(Exit::OsErr, "cannot create a mount namespace")?;
-    process::run("mount", &["--make-rslave", "/"])?;
+    keep_mounts_private()?;
 
     let staging = local.runtime_path("mount");
     fs::create_dir_all(&staging).cannot(Exit::CantCreate, "create", &staging)?;
@@ -281,6 +278,13 @@ pub fn with_mounted<T>(
     let closed =
         process::run("umount", &[&staging]).and_then(|_| process::run("sync", &[local.backing()?]));
     result.and_then(|value| closed.map(|_| value))
+}
+
+/// Gives this thread a mount namespace of its own. The kernel then undoes its mounts even if the process is killed.
+pub fn keep_mounts_private() -> Result {
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)
+        .context(Exit::OsErr, "cannot create a mount namespace")?;
+    process::run("mount", &["--make-rslave", "/"]).map(drop)
 }
 
 /// Enlarges a file or logical volume to `size`, and makes the replica daemon pick up the backing's size.

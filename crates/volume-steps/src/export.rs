@@ -9,7 +9,7 @@ use super::{disk, probe, service, tree};
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
-use hotspare_protocol::volume::CopyPass;
+use hotspare_protocol::volume::{CopyPass, report_progress};
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -75,6 +75,7 @@ pub fn copy(local: &LocalVolume, pass: CopyPass) -> Result<u64> {
             to,
             scratch,
             backup: None,
+            progress: &report_progress,
         }
         .run(pass)
     };
@@ -113,6 +114,7 @@ pub fn reclaim(local: &LocalVolume) -> Result {
             to: &to,
             scratch,
             backup: Some(&backup),
+            progress: &report_progress,
         }
         .run(CopyPass {
             since: None,

@@ -20,7 +20,11 @@ pub mod service;
 mod tree;
 mod writers;
 
-pub use disk::{allocate, allocated, ensure_free_space, ensure_persistent, unused_path};
+pub use directory::ensure_rsync;
+pub use disk::{
+    allocate, allocated, ensure_free_space, ensure_persistent, keep_mounts_private, unused_path,
+};
+pub use rsync::DirectoryCopy;
 
 use context::LocalVolume;
 use hotspare_bus::jobs::Job;

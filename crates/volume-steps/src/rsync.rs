@@ -3,7 +3,7 @@
 use super::tree;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process};
-use hotspare_protocol::volume::{CopyPass, report_progress};
+use hotspare_protocol::volume::CopyPass;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata};
@@ -25,6 +25,8 @@ pub struct DirectoryCopy<'a> {
     pub scratch: &'a str,
     /// A directory for the files that are replaced or deleted in `to`.
     pub backup: Option<&'a str>,
+    /// Receives the percentage of a pass, and returns whether to go on.
+    pub progress: &'a (dyn Fn(u64) -> bool + Sync),
 }
 
 impl DirectoryCopy<'_> {
@@ -141,11 +143,11 @@ impl DirectoryCopy<'_> {
             .spawn()
             .context(Exit::Unavailable, "cannot run rsync")?;
         let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        let reporter = std::thread::spawn(move || relay_progress(stdout));
-        let result = child
-            .wait_with_output()
-            .context(Exit::OsErr, "cannot wait for rsync")?;
-        let _ = reporter.join();
+        let result = std::thread::scope(|scope| {
+            scope.spawn(|| relay_progress(stdout, self.progress));
+            child.wait_with_output()
+        });
+        let result = result.context(Exit::OsErr, "cannot wait for rsync")?;
 
         if result.status.success()
             || result
@@ -163,14 +165,14 @@ impl DirectoryCopy<'_> {
     }
 }
 
-fn relay_progress(stdout: impl BufRead) {
+fn relay_progress(stdout: impl BufRead, progress: &dyn Fn(u64) -> bool) {
     for update in stdout.split(b'\r').map_while(Result::ok) {
         let update = String::from_utf8_lossy(&update);
         let percent = update
             .split_whitespace()
             .find_map(|word| word.strip_suffix('%')?.parse().ok());
-        if !percent.is_none_or(report_progress) {
-            break; // The command was interrupted. Closing the pipe stops rsync.
+        if !percent.is_none_or(progress) {
+            break; // Closing the pipe stops rsync.
         }
     }
 }
@@ -212,6 +214,7 @@ mod tests {
             to: &to,
             scratch: &scratch,
             backup: None,
+            progress: &|_| true,
         };
         copy.run(CopyPass {
             since: None,
@@ -243,6 +246,7 @@ mod tests {
                 to: &to,
                 scratch: &scratch,
                 backup: None,
+                progress: &|_| true,
             };
             let since = Some(
                 copy.run(CopyPass {

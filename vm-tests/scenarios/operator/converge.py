@@ -1,5 +1,5 @@
 # A running group follows each edit by itself, in any order of the nodes, and what the edit does not touch keeps running.
-# lab-packages: libnbd-bin fuse3 e2fsprogs
+# lab-packages: libnbd-bin fuse3 e2fsprogs rsync
 from fixtures.convergence import FILES, assert_nothing_lost, invocations, is_writing_to_volume, notices, wait_for, wait_until_settled, writer_unit
 
 CONFIG = "/etc/hotspare/cluster.kdl"

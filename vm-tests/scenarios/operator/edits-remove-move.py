@@ -1,5 +1,5 @@
 # One edit moves a unit or an address to another group, or removes a volume, in any order of the nodes and without a failover.
-# lab-packages: libnbd-bin fuse3 e2fsprogs openssh-server openssh-client
+# lab-packages: libnbd-bin fuse3 e2fsprogs openssh-server openssh-client rsync
 # lab-slow: yes
 import time
 

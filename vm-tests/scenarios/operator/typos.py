@@ -1,5 +1,5 @@
 # A mistaken edit is refused or undone, the service keeps its address and its data, and each command reports the truth.
-# lab-packages: openssh-server libnbd-bin fuse3 e2fsprogs
+# lab-packages: openssh-server libnbd-bin fuse3 e2fsprogs rsync
 from fixtures.convergence import FILES, assert_nothing_lost, invocations, is_writing_to_volume, wait_until_settled, writer_unit
 from packages import logins
 

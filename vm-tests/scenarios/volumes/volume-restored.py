@@ -71,7 +71,6 @@ with subtest("all copies go back to the backup: nobody leads before an operator 
         node.copy_text(FILE, beta.succeed(f"cat {FILE}"))
         node.succeed("hotspare apply")
     beta.wait_for_unit("cluster-up.service", timeout=120)
-    alpha.succeed("systemctl stop hotspare-replicate@data; hotspare-replicate create data --again")
     alpha.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
     wait_equal(beta, alpha)
     wait_writes(beta)

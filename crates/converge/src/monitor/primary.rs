@@ -170,6 +170,10 @@ impl Monitor {
             ..
         } = round;
         self.maintain_replicas(round)?;
+        // A step that has ended with its lease term may have left some.
+        for mount in running.volumes.iter().flat_map(|it| it.file_systems()) {
+            hotspare_state::discard_imports(mount.mount_point.as_ref())?;
+        }
         active
             .former_volumes(group)
             .try_for_each(volumes::release_leftover)?;

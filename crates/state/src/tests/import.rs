@@ -18,13 +18,20 @@ impl Node {
     }
 
     fn import(&self, from: &str, to: &str) -> Result {
-        let to = self.at(&self.stored(to));
-        crate::import(
-            self.at(from).as_ref(),
-            self.at("volume").as_ref(),
-            to.as_ref(),
-            &IdMap::default(),
-        )
+        self.import_to(from, &self.at(&self.stored(to)))
+    }
+
+    fn import_to(&self, from: &str, to: &str) -> Result {
+        let root = self.at("volume");
+        let import = crate::Import {
+            from: self.at(from).into(),
+            root: root.as_ref(),
+            to: to.as_ref(),
+            id_map: IdMap::default(),
+        };
+        import.stage(|from, to| cmd!("cp", "-aT", from, to).run().map(drop))?;
+        import.finish()?;
+        crate::discard_imports(root.as_ref())
     }
 }
 
@@ -183,13 +190,7 @@ fn a_missing_directory_has_no_data_and_is_imported_empty() {
         assert!(!crate::has_data(node.at(name).as_ref(), None));
     }
     let to = node.at("volume/var/lib/private/app");
-    crate::import(
-        node.at("missing").as_ref(),
-        node.at("volume").as_ref(),
-        to.as_ref(),
-        &IdMap::default(),
-    )
-    .unwrap();
+    node.import_to("missing", &to).unwrap();
     assert_eq!(fs::read_dir(to).unwrap().count(), 0);
     let private = fs::metadata(node.at("volume/var/lib/private")).unwrap();
     assert_eq!(private.permissions().mode() & 0o777, 0o700);
