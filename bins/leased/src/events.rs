@@ -1,5 +1,6 @@
 //! The observations that the observers send to the main loop.
 
+use crate::services::failure::FailureReport;
 use crate::services::state::{Scan, Service};
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::Reason;
@@ -11,7 +12,7 @@ pub enum GroupEvent {
     Prerequisites(MissingPrerequisites),
     Start(StartEvidence),
     /// These units of the primary role have failed permanently.
-    Failed(String),
+    Failed(FailureReport),
     /// A unit of the primary role has changed its state.
     UnitState {
         unit: String,

@@ -395,7 +395,7 @@ impl GroupDriver {
         MessageContext {
             config,
             group: &self.config,
-            failed: self.recovery.last_failure(),
+            failed: &self.recovery.last_failure().text,
             uplink_problem: self.fitness.uplink_problem(),
             unhealthy: self.fitness.sole_health_problem(),
             restrictions: self.eligibility.observed(),

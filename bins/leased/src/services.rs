@@ -15,6 +15,7 @@ pub mod attempts;
 mod crashes;
 mod evidence;
 mod excuses;
+pub mod failure;
 pub mod policy;
 mod probes;
 pub mod progress;

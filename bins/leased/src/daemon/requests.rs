@@ -4,6 +4,7 @@ use super::{Daemon, Outgoing};
 use crate::control::{Call, Client, invalid, refused};
 use crate::group::{GroupDriver, deployment, footprint};
 use crate::messages::list;
+use crate::services::failure::FailureReport;
 use hotspare_config::{FenceProofKind, Node};
 use hotspare_core::lease::{Input, ReplicaState};
 use hotspare_core::{Checkpoint, Epoch, GroupId, NodeId};
@@ -129,9 +130,9 @@ impl Daemon {
             Request::Emptied { group, proof } => {
                 self.note(&group, client, out, |run| run.emptied(&proof))
             }
-            Request::GiveUp { group, what } => {
-                self.note(&group, client, out, |run| run.give_up(what))
-            }
+            Request::GiveUp { group, what } => self.note(&group, client, out, |run| {
+                run.give_up(FailureReport::decode(what))
+            }),
 
             // Requests of checks and addresses.
             Request::Vacant { group } => self.note(&group, client, out, |_| Some(Input::Vacant)),

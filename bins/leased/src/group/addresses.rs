@@ -3,6 +3,7 @@
 use super::GroupDriver;
 use super::status::is_peer_ready;
 use crate::control::Caller;
+use crate::services::failure::FailureReport;
 use hotspare_core::eligibility::{Cause, Reason, Subcause};
 use hotspare_core::lease::{Input, PhaseName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,7 +73,9 @@ impl GroupDriver {
     pub fn fail_over_for_addresses(&mut self) -> Option<Input> {
         let unclaimed = self.addresses.unclaimed();
         let missing = unclaimed.len();
-        let first = unclaimed.first().map(|line| format!("an address ({line})"));
+        let first = unclaimed
+            .first()
+            .map(|line| FailureReport::of("an address", line));
 
         let status = self.lease.status();
         let another = status.peers.iter().any(|peer| is_peer_ready(&status, peer));

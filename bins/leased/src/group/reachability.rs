@@ -143,9 +143,9 @@ impl GroupDriver {
     /// If a unit, probe, uplink or check has failed, returns the longest time that can have passed since its last success.
     fn failed_check_detection_time(&self) -> Option<Duration> {
         let group = &self.config;
-        let has_failed = |unit: &str| {
-            self.recovery.failed_at().is_some() && self.recovery.last_failure().starts_with(unit)
-        };
+        let failed = &self.recovery.last_failure().units;
+        let has_failed =
+            |unit: &str| self.recovery.failed_at().is_some() && failed.iter().any(|it| it == unit);
         let units = self
             .outages
             .inactive_since

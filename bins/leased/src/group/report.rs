@@ -131,7 +131,7 @@ impl GroupDriver {
             .failed_at()
             .zip(status.backoff_left.or(self.recovery.retry_in(now)))
             .map(|(at, retry)| FailureReport {
-                what: self.recovery.last_failure().into(),
+                what: self.recovery.last_failure().text.clone(),
                 ago: now.longest_since(at),
                 retry,
             });

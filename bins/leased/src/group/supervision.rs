@@ -1,7 +1,8 @@
 //! Connects the supervision of the group's services to the clocks, the gate and the journal.
 
 use super::GroupDriver;
-use crate::services::recovery::{FailureTracker, View, units_in};
+use crate::services::failure::FailureReport;
+use crate::services::recovery::{FailureTracker, View};
 use crate::services::supervisor::Supervisor;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::{Event, Input};
@@ -22,9 +23,9 @@ impl GroupDriver {
     }
 
     /// Records that `what` failed permanently. An addition that has never worked would fail on any node.
-    pub fn give_up(&mut self, what: String) -> Option<Input> {
+    pub fn give_up(&mut self, what: FailureReport) -> Option<Input> {
         let on_trial = deployment::on_trial(&self.config.name);
-        if units_in(&what).all(|unit| on_trial.contains(unit)) {
+        if what.units.iter().all(|unit| on_trial.contains(unit)) {
             return None;
         }
         self.decide(|recovery, supervisor, view, _| recovery.fail(what, supervisor, view))
@@ -71,7 +72,8 @@ impl GroupDriver {
         );
 
         if std::mem::take(&mut self.recovery.effects.has_failed) {
-            self.starts.has_failed(self.recovery.last_failure(), now);
+            self.starts
+                .has_failed(&self.recovery.last_failure().text, now);
         }
         std::mem::take(&mut self.recovery.effects.gives_up).then_some(Input::GiveUp)
     }

@@ -4,6 +4,7 @@ use super::strays::{dependencies, failed_members};
 use super::subscription::Manager;
 use super::{Outcome, WatchedGroup};
 use crate::events::GroupEvent;
+use crate::services::failure::FailureReport;
 use hotspare_bus::systemd;
 
 /// Reports the failed units of a group.
@@ -30,8 +31,8 @@ pub async fn check(manager: &Manager, group: &WatchedGroup) -> Outcome {
     if failed.is_empty() {
         tracing::info!("{name}: no unit of the group is in the failed state");
     } else {
-        let failed = failed.join(", ");
-        tracing::warn!("{name}: {failed} failed and has not been restarted");
+        let failed = FailureReport::of_units(failed);
+        tracing::warn!("{name}: {} failed and has not been restarted", failed.text);
         group.report(GroupEvent::Failed(failed)).await?;
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Turns the supervisor's decisions and permanent failures into a handover or a restart in place (H9).
 
 use super::attempts::{Attempt, History, Standby};
+use super::failure::FailureReport;
 use super::policy::Action;
 use super::rules::Rule;
 use super::supervisor::{CURE_TIME, Decision, Holding, Supervisor};
@@ -155,7 +156,7 @@ impl View<'_> {
 #[derive(Default)]
 pub struct FailureTracker {
     /// The service that failed last, if known.
-    last_failure: String,
+    last_failure: FailureReport,
     /// When that was, until the role has recovered.
     failed_at: Option<Timestamp>,
     is_manual_pair: bool,
@@ -182,7 +183,7 @@ impl FailureTracker {
         }
     }
 
-    pub fn last_failure(&self) -> &str {
+    pub fn last_failure(&self) -> &FailureReport {
         &self.last_failure
     }
 
@@ -309,13 +310,13 @@ impl FailureTracker {
         }
     }
 
-    fn is_pending(&self, what: &str) -> bool {
+    fn is_pending(&self, what: &FailureReport) -> bool {
         self.pending
             .as_ref()
-            .is_some_and(|it| units_in(what).all(|unit| it.units.contains_key(unit)))
+            .is_some_and(|it| what.units.iter().all(|unit| it.units.contains_key(unit)))
     }
 
-    fn record_failure(&mut self, what: String, view: &View) {
+    fn record_failure(&mut self, what: FailureReport, view: &View) {
         self.last_failure = what;
         self.failed_at = Some(view.now);
         self.effects.has_failed = true;
@@ -326,7 +327,8 @@ impl FailureTracker {
         if view.may_restart()
             && let Some(holding) = view.holding()
         {
-            let units = units_in(&self.last_failure).chain(self.failed_units().map(String::as_str));
+            let units = self.last_failure.units.iter().chain(self.failed_units());
+            let units = units.map(String::as_str);
             supervisor.note_departure(&Vec::from_iter(units), &holding, view.instant);
             supervisor.limit_stops(view.instant);
             self.has_leftovers = true;
@@ -335,7 +337,7 @@ impl FailureTracker {
     }
 
     /// Records that `what` failed permanently.
-    pub fn fail(&mut self, what: String, supervisor: &mut Supervisor, view: &View) {
+    pub fn fail(&mut self, what: FailureReport, supervisor: &mut Supervisor, view: &View) {
         if view.lease.is_suspended() {
             return; // failed units are checked when the group resumes
         }
@@ -343,13 +345,13 @@ impl FailureTracker {
             // A dependent's report can precede that of the cause.
             let attempt = &mut supervisor.history.attempt;
             if !attempt.faulty_units.is_empty() {
-                units_in(&what).for_each(|unit| attempt.add(unit, false));
+                what.units.iter().for_each(|unit| attempt.add(unit, false));
             }
             self.effects.gives_up = !view.is_gate_gone;
             return;
         }
 
-        let units = restartable_units(view.group, &what).unwrap_or_default();
+        let units = restartable_units(view.group, what.units.clone()).unwrap_or_default();
         self.record_failure(what, view);
         let mut failure = PendingFailure {
             since: view.now,
@@ -565,15 +567,9 @@ pub fn report(supervisor: &Supervisor, view: &View) -> (Vec<u32>, RecoveryReport
     (attempt.faulty_units, report)
 }
 
-/// Returns the units in a report such as "a.service, b.service (signal)".
-pub fn units_in(what: &str) -> impl Iterator<Item = &str> {
-    what.split_once(" (").map_or(what, |it| it.0).split(", ")
-}
-
-/// Returns the units in a report, unless one of them provides the group's data. Storage and replicas are promoted once
+/// Returns `units`, unless one of them provides the group's data. Storage and replicas are promoted once
 /// in each lease term, so they need a new one.
-fn restartable_units(group: &Group, what: &str) -> Option<Vec<String>> {
-    let units = Vec::from_iter(units_in(what).map(str::to_owned));
+fn restartable_units(group: &Group, units: Vec<String>) -> Option<Vec<String>> {
     let is_restartable = |unit: &String| {
         let is_data = group.data_units().contains(unit)
             || group.replica.as_ref().is_some_and(|it| it.unit == *unit);
@@ -594,14 +590,18 @@ mod tests {
             include_str!("../../../../tests/golden/08-two-volumes/cluster.kdl"),
         )
         .unwrap();
-        let units = |what| restartable_units(&config.groups[0], what);
+        let units = |names: &str| {
+            restartable_units(
+                &config.groups[0],
+                names.split(", ").map(Into::into).collect(),
+            )
+        };
         assert_eq!(
-            units("a.service, b.socket (signal, twice)").unwrap(),
+            units("a.service, b.socket").unwrap(),
             ["a.service", "b.socket"]
         );
         for what in [
             "",
-            "an address (192.0.2.9)",
             "a.service, srv-shop.mount",
             "hotspare-volume@data.service",
             "hotspare-mounts@default.service",

@@ -6,6 +6,7 @@ use super::attempts::{History, Standby, unit_hash};
 use super::crashes::Crashes;
 use super::evidence::{Evidence, Finding};
 use super::excuses::Onset;
+use super::failure::FailureReport;
 use super::policy::{Action, Fault};
 use super::probes::WatchedProbe;
 use super::progress::SCAN_INTERVAL;
@@ -52,11 +53,11 @@ impl Holding {
 
 /// What the group must do about a unit.
 pub enum Decision {
-    Move(String),
+    Move(FailureReport),
     /// The supervisor restarts it, because no other node can take over.
-    NoSuccessor(String),
+    NoSuccessor(FailureReport),
     /// It has failed permanently, which nothing has reported.
-    Failed(String),
+    Failed(FailureReport),
 }
 
 /// A series of faults of one unit, which ends once it has worked for [`CURE_TIME`].
@@ -419,13 +420,14 @@ impl Supervisor {
         }
 
         let what = match finding.fault? {
-            Fault::CrashLoop => return Some(Decision::Move(format!("{unit} (crash loop)"))),
+            Fault::CrashLoop => return Some(Decision::Move(FailureReport::of(unit, "crash loop"))),
             Fault::Hung | Fault::Busy => "hung",
             Fault::Died => "no processes",
             Fault::Starting { .. } => "timeout",
             Fault::Failed | Fault::Unanswered | Fault::Rejected => "exit-code",
         };
-        let failure = format!("{unit} ({what})");
+        let report = FailureReport::of(unit, what);
+        let failure = &report.text;
         if is_probe {
             self.limit_stops(now);
         }
@@ -434,7 +436,7 @@ impl Supervisor {
         }
 
         if action == Action::Move {
-            return Some(Decision::Move(failure));
+            return Some(Decision::Move(report));
         }
         self.trouble(unit, now).restarted_at = Some(now);
         if let Some(place) = &self.term.full_mount {
@@ -451,7 +453,7 @@ impl Supervisor {
             );
             return None;
         }
-        Some(Decision::NoSuccessor(failure))
+        Some(Decision::NoSuccessor(report))
     }
 
     fn unreported_failure(&mut self, now: Instant) -> Option<Decision> {
@@ -462,7 +464,7 @@ impl Supervisor {
             .clone();
         self.term.unreported.remove(&unit);
         let result = self.evidence.service(&unit)?.failure.as_ref()?;
-        Some(Decision::Failed(format!("{unit} ({result})")))
+        Some(Decision::Failed(FailureReport::of(&unit, result)))
     }
 
     /// Returns the reported findings, with the most severe one of each unit.

@@ -2,6 +2,7 @@
 
 use super::machine::{Machine, Site};
 use crate::group::peers::PeerReports;
+use crate::services::failure::FailureReport;
 use crate::services::progress::Progress;
 use crate::services::recovery::{self, FailureTracker, View};
 use crate::services::state::Scan;
@@ -195,7 +196,7 @@ impl Cluster {
     fn stop_role(&mut self, node: usize) -> [Input; 2] {
         self.log(format!(
             "node {node} gives up for {}, with {:x?}",
-            self.nodes[node].tracker.last_failure(),
+            self.nodes[node].tracker.last_failure().text,
             self.nodes[node].supervisor.history.attempt
         ));
         self.interrupt(true, Vec::from_iter(0..self.site.units.len()));
@@ -270,7 +271,7 @@ impl Cluster {
         while !tracker.effects.gives_up
             && let Some(what) = machine.failures.pop()
         {
-            tracker.fail(what, supervisor, &view);
+            tracker.fail(FailureReport::decode(what), supervisor, &view);
         }
         if !tracker.effects.gives_up {
             tracker.recover(supervisor, &view, |unit| {
