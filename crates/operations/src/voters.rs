@@ -22,7 +22,7 @@ use hotspare_remote::{Hosts, NodeRequest, witness_facts};
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::explain_undo;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -608,7 +608,7 @@ impl LockedVoters {
         Ok(())
     }
 
-    /// Waits until the voters have moved on by themselves, and returns their configuration.
+    /// Waits until the nodes have moved on by themselves, and returns their configuration.
     fn await_next_stage(&self) -> Result<String> {
         let hosts = self.rollout.hosts;
         let stage = self.config.voter_lines.stage.as_str();
@@ -620,7 +620,9 @@ impl LockedVoters {
         loop {
             let mut next = None;
             let mut behind = Vec::new();
-            for name in self.new_voters() {
+            let nodes = self.rollout.nodes.iter().map(|(name, _)| name);
+            let candidates = nodes.filter(|it| self.config.groups_of(it).next().is_some());
+            for name in BTreeSet::from_iter(self.new_voters().chain(candidates)) {
                 let text = hosts.node(name).config_state()?.active;
                 match progress(&parse(&text)?).cmp(&progress(&self.config)) {
                     Ordering::Less => fail!(No, "{name} has undone or cancelled the change"),

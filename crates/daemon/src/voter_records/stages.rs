@@ -107,7 +107,9 @@ pub fn next(
 
     let mut record = own.clone();
     record.lines.stage = lines.stage.next()?;
-    (lines.voters.iter().any(|it| it == me) && awaited(own, reports).is_empty()).then_some(record)
+    // Standalone and shared witnesses take no stage by themselves, and the new list may have no other voter.
+    let may_lead = lines.voters.iter().any(|it| it == me) || is_candidate(me);
+    (may_lead && awaited(own, reports).is_empty()).then_some(record)
 }
 
 #[cfg(test)]

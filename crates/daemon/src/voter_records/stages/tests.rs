@@ -8,7 +8,15 @@ use super::*;
 const NODES: [&str; 5] = ["a", "b", "w", "x", "y"];
 /// The quorum disk, for which the candidates report.
 const DISK: &str = "d";
-const FILES: [&str; 5] = ["a b w", "a b x", "a b y", "a b w x y", "a b d"];
+const FILES: [&str; 7] = [
+    "a b w",
+    "a b x",
+    "a b y",
+    "a b w x y",
+    "a b d",
+    "a w x",
+    "w x y",
+];
 const FIRST_FILES: [&str; 4] = ["a b w", "a b d", "a b", "a"];
 
 fn declared(voters: &str) -> VoterLines {
@@ -104,6 +112,24 @@ fn a_pair_gains_a_disk_when_both_nodes_are_ready() {
         world.announce(1, 0, is_ready);
         world.step(0);
         assert_eq!(world.nodes[0].active.stage, stage);
+    }
+}
+
+#[test]
+fn a_candidate_leads_voters_that_take_no_stage() {
+    let mut world = World {
+        nodes: NODES.map(|_| Node::installed("a w x")).into(),
+        history: BTreeMap::new(),
+    };
+    world.nodes.iter_mut().for_each(|it| it.deploy("w x y"));
+    for (from, stage) in (2..).zip([
+        ChangeStage::Prepare,
+        ChangeStage::Prepare,
+        ChangeStage::Joint,
+    ]) {
+        world.announce(from, 1, true);
+        world.step(1);
+        assert_eq!(world.nodes[1].active.stage, stage);
     }
 }
 
