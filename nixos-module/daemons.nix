@@ -95,6 +95,8 @@ let
   engine = volume: {
     name = "hotspare-replicate@${volume.name}";
     value = daemon true // {
+      # A standby replicates a removed volume until the primary has closed it.
+      unitConfig.X-StopOnRemoval = false;
       restartTriggers = [
         (builtins.hashString "sha256" (textWith {
           ${volume.group} = cfg.groups.${volume.group};
@@ -194,11 +196,10 @@ in
       };
     })
 
-    # A switch restarts the instance of a removed volume, because its template still exists. Only
-    # such instances see this condition, since a configured instance hides the template's drop-in.
+    # A switch would restart the instance of a removed volume, because its template still exists. Only
+    # such instances see this setting, since a configured instance hides the template's drop-in.
     (mkIf (cfg.enable && topology.usesOptions) {
-      systemd.services."hotspare-replicate@".unitConfig.ConditionPathIsDirectory =
-        "/etc/systemd/system/%n.d";
+      systemd.services."hotspare-replicate@".restartIfChanged = false;
     })
 
     # With configFile, only the generator knows the volumes. Starting the lease client again starts their daemons.

@@ -68,6 +68,8 @@ let
         for block in ${directory}/*.d/50-hotspare-removed.conf; do
           [ ! -e "$block" ] || echo "<4>$block blocks a unit that may run on another node"
         done
+        # A late run would protect the mount points again.
+        systemctl stop 'hotspare-reconcile.service*'
         hotspare-gate all --act unprotect
         for link in /var/lib/hotspare-gate/protected/*; do
           [ ! -L "$link" ] || echo "<4>$(readlink "$link") is a local directory again; the data that the cluster wrote stays on the volume"
@@ -165,6 +167,7 @@ in
           systemctl show -P ActiveState 'cluster-lease*.service' | grep -Eqx 'active|.*ing' || break
           sleep 0.2
         done
+        systemctl stop --no-block 'hotspare-replicate@*.service'
       '';
     };
     # That service must not want the target in turn. systemd keeps start jobs that want each other, so entering the

@@ -138,8 +138,8 @@ in
   "the nftables firewall gets no iptables commands" =
     expect ""
       (configWith { networking.nftables.enable = true; }).networking.firewall.extraCommands;
-  "only configured volumes are replicated after a switch" = expect [ true false ] (
-    map (name: lib.hasInfix "ConditionPathIsDirectory" (unit name (configWith { }))) [
+  "a switch restarts only the engines of configured volumes" = expect [ true false ] (
+    map (name: lib.hasInfix "X-RestartIfChanged=false" (unit name (configWith { }))) [
       "hotspare-replicate@.service"
       "hotspare-replicate@data.service"
     ]

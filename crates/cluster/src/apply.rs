@@ -28,12 +28,17 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a change waits for a switchover. It exceeds systemd's default timeout for a stop.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.
+/// Lists the volumes that have run on this node since boot and that `config` has removed, renamed or taken from it.
 fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
     let sockets =
         files::list(dir).filter(|path| path.extension().is_some_and(|kind| kind == "sock"));
     let names = sockets.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()));
-    names.filter(|name| config.volume(name).is_none()).collect()
+    let me = identity::this_node(config, None).ok();
+    let is_kept = |name: &String| {
+        let volume = config.volume(name);
+        volume.is_some_and(|(_, it)| me.is_none_or(|me| it.backings.contains_key(&me.name)))
+    };
+    names.filter(|name| !is_kept(name)).collect()
 }
 
 /// Makes a daemon re-execute itself, and returns whether it then has the new configuration.
@@ -134,6 +139,7 @@ pub fn check_and_apply(reloads: bool) -> Result<Exit> {
     } else {
         impact::check(&generation, Origin::Apply)?;
         lock.activate(Path::new(PATH), &generation)?;
+        stop_removed_volumes(&generation.config)?;
     }
     let _ = revisions::record_active();
     Ok(Exit::Done)

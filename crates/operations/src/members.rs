@@ -127,6 +127,12 @@ pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Ex
             help = "To replace its machine, run: hotspare replace-node {name}"
         );
     }
+    ensure!(
+        config.unfinished_voter_change().is_none(),
+        No,
+        "cannot add a node while the voters are changing",
+        help = "To see what that change waits for, run: hotspare voters"
+    );
     if let Some(problem) = config.groups.iter().find_map(local_data::refusal) {
         return Err(Failure::new(Exit::No, problem));
     }

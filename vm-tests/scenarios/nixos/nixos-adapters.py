@@ -1,5 +1,5 @@
 # The three adapters work with the database modules of the nixpkgs in $NIXPKGS, and a rollback past hotspare leaves writable databases.
-# lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
+# lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs rsync
 # lab-nixpkgs: yes
 # lab-slow: yes
 # lab-unhealthy: hotspare has been removed from both candidates

@@ -1,5 +1,5 @@
 # A deployment that stops halfway, is rolled back or meets a power cut leaves one active node and all the data, and never an older service on newer data.
-# lab-packages: libnbd-bin fuse3 e2fsprogs procps
+# lab-packages: libnbd-bin fuse3 e2fsprogs procps rsync
 # lab-slow: yes
 from fixtures.convergence import assert_nothing_lost, group_status, invocations, notices, wait_for
 from fixtures.nixos_edits import Site

@@ -1,6 +1,6 @@
 # Each ordinary edit of the flake takes effect by itself, in every order of the nodes, while services write. So do random edits and rollbacks.
 # ORDER=first, last or together selects the order for the edits that cannot be undone. FEATURES="jobs forum" selects the others. EDITS=50 and SEED=1 set the random part.
-# lab-packages: libnbd-bin fuse3 e2fsprogs procps
+# lab-packages: libnbd-bin fuse3 e2fsprogs procps rsync
 # lab-slow: yes
 import os
 import random

@@ -1,5 +1,5 @@
 # A machine on which a service has run under an allocated ID joins a fresh standby that uses this number for another account.
-# lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
+# lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs rsync
 # lab-slow: yes
 import os
 

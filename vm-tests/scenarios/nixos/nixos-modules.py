@@ -1,5 +1,5 @@
 # Naming a NixOS module moves its existing data and its database to a volume, and a rollback past hotspare leaves working machines.
-# lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
+# lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs rsync
 # lab-slow: yes
 # lab-unhealthy: both candidates have rolled back past hotspare
 from data_site import FILES

@@ -1,5 +1,5 @@
-# One deployment changes the links in any order of the nodes, and a change that needs a stopped group is refused by every candidate.
-# lab-packages: libnbd-bin fuse3 e2fsprogs procps
+# One deployment changes the links or removes a volume in any order of the nodes, and a change that needs a stopped group is refused by every candidate.
+# lab-packages: libnbd-bin fuse3 e2fsprogs procps rsync
 # lab-slow: yes
 import time
 
@@ -69,18 +69,21 @@ with subtest("a misspelt network is reported, and costs no failover"):
     site.wait_until_in_effect(60)
     wait_for_commit()
 
-for change, reason in (({"port"}, "cluster port"), ({"blank"}, "cannot remove volume")):
-    with subtest(f"the standby refuses what the primary refuses: {reason}"):
-        systems = site.build((base | {"later"}) ^ change)
-        for node in (beta, alpha):
-            t.assertIn(reason, node.fail(switch_command(systems[node.name]) + " 2>&1"))
-        site.wait_until_in_effect(10)
+with subtest("the standby refuses what the primary refuses"):
+    systems = site.build(base | {"later", "port"})
+    for node in (beta, alpha):
+        t.assertIn("cluster port", node.fail(switch_command(systems[node.name]) + " 2>&1"))
+    site.wait_until_in_effect(10)
+
+with subtest("a volume leaves, and the standby that is first stays in sync"):
+    site.deploy((base | {"later"}) - {"blank"}, "last")
+    for node in site.candidates:
+        node.succeed("test -s /var/lib/hotspare-replicate/media.img")
+        node.fail("systemctl is-active hotspare-replicate@media")
 t.assertEqual(invocations(alpha, "cluster-lease.service", "wiki.service"), gate)
 
-with subtest("the printed commands remove the volume"):
-    alpha.succeed("hotspare pause && systemctl start cluster-standby.target")
-    site.features = (base | {"later"}) - {"blank"}
-    site.switch(site.features, beta, alpha, witness)
-    alpha.wait_until_succeeds("hotspare resume")
-    site.wait_until_in_effect(60)
-    alpha.succeed("test -s /var/lib/hotspare-replicate/media.img")
+with subtest("the last volume leaves with its service, and returns with its data"):
+    site.deploy(frozenset({"later"}), "first")
+    for node in site.candidates:
+        node.fail("systemctl is-active hotspare-replicate@data")
+    site.deploy(frozenset({"later", "data", "wiki"}), "together")

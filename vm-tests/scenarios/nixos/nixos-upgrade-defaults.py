@@ -1,5 +1,5 @@
 # A rolling upgrade of a NixOS cluster with `defaults` causes no failover and loses no write, and the mixed cluster can be operated.
-# lab-packages: libnbd-bin fuse3 e2fsprogs procps
+# lab-packages: libnbd-bin fuse3 e2fsprogs procps rsync
 # lab-release: 0.7.0
 # lab-slow: yes
 from fixtures.nixos_edits import Site

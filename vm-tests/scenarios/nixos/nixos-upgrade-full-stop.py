@@ -1,5 +1,5 @@
 # A NixOS switch refuses the rolling upgrade of an unsupported release. After a full stop, the cluster boots with its data.
-# lab-packages: libnbd-bin fuse3 e2fsprogs procps
+# lab-packages: libnbd-bin fuse3 e2fsprogs procps rsync
 # lab-release: 0.6.0
 # lab-slow: yes
 from fixtures.nixos_edits import Site

@@ -1,5 +1,5 @@
 # One deployment replaces a dead witness, while the primary keeps its lease and its client's writes.
-# lab-packages: libnbd-bin fuse3 e2fsprogs procps
+# lab-packages: libnbd-bin fuse3 e2fsprogs procps rsync
 # lab-spares: cloud
 # lab-slow: yes
 import time

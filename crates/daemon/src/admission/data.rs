@@ -45,8 +45,7 @@ pub fn volume_in_use(change: &Change) -> Option<String> {
     } = *change;
     let refusal = |name: &String| {
         let (group, volume) = before.volume(name)?;
-        // After a NixOS switch, a standby would not stay in sync until the primary has closed the volume.
-        if facts.is_generated || !can_leave(before, after, name) {
+        if !can_leave(before, after, name) {
             return Some(needed_volume(group, name, facts.is_generated));
         }
         // Without the volume, nothing could bring that node back into the in-sync set, or mark its replica as outdated.
@@ -67,14 +66,15 @@ pub fn volume_in_use(change: &Change) -> Option<String> {
 }
 
 fn needed_volume(group: &Group, name: &str, is_generated: bool) -> String {
-    let advice = if is_generated {
-        "To keep its data, restore its options, and follow \"Move state to other storage\" in nixos-services.md".into()
+    let way = if is_generated {
+        "follow \"Move state to other storage\" in nixos-services.md".into()
     } else {
-        format!(
-            "Remove that service in the same edit, and add or move nothing in it. If no service uses the volume, remove \
-             only its mounts first.\nTo keep the service and its data, undo the edit and run: hotspare volume remove {name}"
-        )
+        format!("run: hotspare volume remove {name}")
     };
+    let advice = format!(
+        "Remove that service in the same edit, and add or move nothing in it. If no service uses the volume, remove \
+         only its mounts first.\nTo keep the service and its data, undo the edit and {way}"
+    );
     format!(
         "cannot remove volume \"{name}\" while its group runs: a service may still need it\n{advice}\nTo rename it or \
          continue without it, stop the group first. {}",
