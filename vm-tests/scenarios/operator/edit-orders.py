@@ -95,16 +95,16 @@ def settle():
 
 
 def holders(command):
-    return [node for node in NODES.values() if node.execute(command)[0] == 0]
+    return [name for name, node in NODES.items() if node.execute(command)[0] == 0]
 
 
 def assert_in_effect():
     node = primary()
     wait_for("writing", lambda: is_writing_to_volume(node, "wiki"), node)
     assert_nothing_lost("wiki", node, *NODES.values())
-    t.assertEqual(holders("systemctl is-active job"), [primary(state["job"])])
-    t.assertEqual(holders("ip -o address | grep 192.0.2.101/"), [primary(state["address"])])
-    t.assertEqual(holders("systemctl is-active forum"), [node] if state["volume"] else [])
+    t.assertEqual(holders("systemctl is-active job"), [primary(state["job"]).name])
+    t.assertEqual(holders("ip -o address | grep 192.0.2.101/"), [primary(state["address"]).name])
+    t.assertEqual(holders("systemctl is-active forum"), [node.name] if state["volume"] else [])
     t.assertEqual(set(group_status(node)["copies"]), {"alpha", "beta", state["third"]} - {""})
     t.assertIn(f"voters: alpha, beta, {state['voter']} ", node.succeed("hotspare voters"))
     t.assertGreater(int(node.succeed("hotspare volume status raw --json | jq .bytes")), (state["size"] - 8) << 20)
@@ -154,7 +154,7 @@ for node in (alpha, beta, witness):
     (node.root / CONFIG[1:]).write_text(render())
     node.start()
 for node in (witness, cloud):
-    node.succeed("systemctl daemon-reload; systemctl enable --now hotspare.target")
+    node.succeed("systemctl disable hotspare-arbiter; systemctl enable --now hotspare.target")
 wait_for("start", lambda: is_writing_to_volume(alpha, "wiki"), alpha, 120)
 settle()
 assert_in_effect()
