@@ -13,7 +13,7 @@ use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::volume::{self, VolumeStatus};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
-use hotspare_node::{active, control, file, node};
+use hotspare_node::{active, control, node};
 use hotspare_os::failure;
 use hotspare_os::{paths, prelude::*, process, wait};
 use std::collections::BTreeSet;
@@ -37,8 +37,6 @@ pub struct Snapshot {
     pub arbiter: Result<Vec<ClusterStatus>>,
     /// What keeps a missing daemon from starting.
     pub startup_problem: Option<String>,
-    /// Whether commands can distribute the configuration, which they cannot on NixOS.
-    pub can_push: bool,
     pub details: Details,
 }
 
@@ -146,7 +144,6 @@ impl Snapshot {
             leased,
             arbiter,
             startup_problem,
-            can_push: file::ensure_config_writable().is_ok(),
             details: Details::default(),
         })
     }

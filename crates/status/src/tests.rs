@@ -79,7 +79,6 @@ fn cluster(text: &str) -> Snapshot {
         leased: Ok(NodeStatus::default()),
         arbiter: Ok(vec![voter]),
         startup_problem: None,
-        can_push: true,
         details: Details::default(),
     }
 }

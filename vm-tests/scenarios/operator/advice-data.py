@@ -34,13 +34,11 @@ with subtest("the only in-sync replica is on a dead node"):
     beta.succeed("systemctl start hotspare-replicate@data")
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")
     # While beta lacks quorum, an action with the same condition only refers to `hotspare status`.
-    follow(beta, "if that data is gone for good: on beta, run `hotspare config sync", last_status=75)  # push reports that it could not reach alpha
+    follow(beta, "if that data is gone for good: on beta, run `hotspare force")
     wait_writes(beta)
     alpha.start()
     alpha.wait_for_unit("ssh.service")
     beta.succeed("ip neigh flush all")
-    follow(beta, "on any node, run `hotspare config sync")
-    follow(beta, "is missing or refused")
     wait_equal(beta, alpha)
     follow(alpha, "hotspare volume saved data")  # alpha has kept the writes that beta never received
     alpha.succeed("hotspare volume saved data --discard")
@@ -58,5 +56,7 @@ with subtest("the only in-sync backing is replaced by a copy"):
     beta.succeed("printf '[Service]\\nExecStartPre=sleep 3\\n' | systemctl edit --stdin hotspare-heartbeat")
     follow(beta, "was replaced by a copy")
     wait_writes(beta)
-    follow(beta, "is missing or refused")
+    wait_equal(beta, alpha)
+    follow(alpha, "hotspare volume saved data")
+    alpha.succeed("hotspare volume saved data --discard")
     beta.wait_until_succeeds("hotspare status", timeout=90)

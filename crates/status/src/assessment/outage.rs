@@ -474,18 +474,19 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<Action> {
     actions
 }
 
-/// Returns the steps that promote an outdated replica. Its node may have missed changes of the configuration too, so it
-/// catches up first. That also records the revision on which `push` builds.
+/// Returns the step that promotes an outdated replica. A node that has missed a change of the configuration catches up
+/// first.
 fn force_commands(snapshot: &Snapshot, group: &Group) -> String {
     let volume = group.volumes.first();
     let target = volume.map_or(format!("--replica {}", group.name), |volume| {
         format!("--volume {}", volume.name)
     });
     let force = format!("`hotspare force {target} --reason 'no usable in-sync replica'`");
-    match snapshot.can_push {
-        true => {
-            format!("run `hotspare config sync --yes`, then {force}, then `hotspare push --yes`")
-        }
+    match snapshot
+        .voter()
+        .is_some_and(|it| !it.config_differs.is_empty())
+    {
+        true => format!("{}, then run {force}", advice::sync_config()),
         false => format!("run {force}"),
     }
 }

@@ -41,7 +41,7 @@ const CASES: &[Case] = &[
         |_| {},
         &[
             "only on alpha\n",
-            "then `hotspare push --yes`; all writes that have not reached beta are lost",
+            "replica'`; all writes that have not reached beta are lost",
         ],
         &["replaced by a copy", "--force"],
     ),
@@ -81,7 +81,7 @@ const CASES: &[Case] = &[
         &["hotspare force", "only on"],
     ),
     (
-        |s| s.can_push = false,
+        |_| {},
         &["run `hotspare force --volume data"],
         &["hotspare push", "config sync", "deploy"],
     ),

@@ -83,7 +83,7 @@ const CASES: &[Case] = &[
     (
         DiagnosisKind::NoCurrentData,
         2,
-        "on beta, run `hotspare config sync --yes`, then `hotspare force --volume data",
+        "on beta, run `hotspare force --volume data",
         |s| {
             only_alpha_in_sync(s, VOLUME);
             report(s, 0).heard_ms = 9000;
@@ -92,7 +92,7 @@ const CASES: &[Case] = &[
     (
         DiagnosisKind::NoCurrentData,
         2,
-        "on alpha, run `hotspare config sync --yes`, then `hotspare force",
+        "on alpha, run `hotspare force",
         |s| {
             only_alpha_in_sync(s, VOLUME);
             report(s, 0).condition = Condition::Unready;
