@@ -17,6 +17,7 @@ use hotspare_units::held_back::has_state_in;
 use hotspare_units::membership;
 use hotspare_units::unit_files::UnitFiles;
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -285,7 +286,14 @@ fn sizes(change: &Change) -> Vec<String> {
     change.volumes().filter_map(problem).collect()
 }
 
-/// Tries a new type or new options with a second mount of the file system, which only the trial can see.
+/// Tries a mount that nothing else can see.
+pub fn can_mount(source: impl AsRef<OsStr>, kind: &str, options: &str) -> bool {
+    let mut trial = cmd!("unshare", "--mount", "mount", "-n", "-t", kind);
+    trial.args(["-o", options, "--"]).arg(source).arg("/tmp");
+    trial.run().is_ok()
+}
+
+/// Tries a new type or new options with a second mount of the file system.
 fn file_systems(change: &Change) -> Vec<String> {
     let mounted = mounts::read().unwrap_or_default();
     let problem = |(old, new): (&Mount, &Mount)| {
@@ -296,20 +304,7 @@ fn file_systems(change: &Change) -> Vec<String> {
             return None;
         }
         let options = new.options.as_deref().unwrap_or("defaults");
-        let mut trial = cmd!(
-            "unshare",
-            "--mount",
-            "mount",
-            "-n",
-            "-t",
-            &new.kind,
-            "-o",
-            options,
-            "--",
-            &entry.source,
-            "/tmp"
-        );
-        trial.run().is_err().then(|| {
+        (!can_mount(&entry.source, &new.kind, options)).then(|| {
             let (place, kind) = (&new.mount_point, &entry.kind);
             format!("{place}: its {kind} file system cannot be mounted as {} with {options}; correct the line", new.kind)
         })

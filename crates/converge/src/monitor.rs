@@ -34,7 +34,7 @@ use std::time::{Duration, Instant, SystemTime};
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The wait after a failure, unless something changes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
-/// The wait after a failure that has interrupted the services.
+/// The wait after a failure that would recur.
 const UNTIL_NEXT_CHANGE: Duration = Duration::from_secs(u32::MAX as u64);
 /// The interval of the checks while nothing is pending and nothing changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
@@ -73,7 +73,7 @@ enum Outcome {
     Deferred(Option<String>),
     /// This standby holds additions back until they have passed their trial.
     Untried(Progress),
-    /// A step has interrupted the services in vain.
+    /// A step has failed for good.
     Broken(String),
     /// Additions do not run, and another deployment alone would not change that.
     Blocked(String),
@@ -290,7 +290,7 @@ impl Monitor {
                     );
                     Ok(Outcome::Pending(None))
                 }
-                Err(failure) if failure.was_disruptive => Ok(Outcome::Broken(failure.text)),
+                Err(failure) if failure.is_final => Ok(Outcome::Broken(failure.text)),
                 Err(failure) => Err(Failure::new(Exit::No, failure.text)),
                 Ok(()) => Ok(Outcome::Pending(None)),
             };

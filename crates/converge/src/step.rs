@@ -48,15 +48,24 @@ pub(crate) struct Plan {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StepFailure {
     pub text: String,
-    /// It has interrupted services, and would do so again.
-    pub was_disruptive: bool,
+    /// Another attempt would be in vain, or would interrupt the services again.
+    pub is_final: bool,
+}
+
+impl StepFailure {
+    fn for_good(failure: Failure) -> Self {
+        StepFailure {
+            is_final: true,
+            ..failure.into()
+        }
+    }
 }
 
 impl From<Failure> for StepFailure {
     fn from(failure: Failure) -> Self {
         StepFailure {
             text: failure.to_string(),
-            was_disruptive: false,
+            is_final: false,
         }
     }
 }
@@ -202,6 +211,8 @@ impl Step {
                 .filter(|it| it.name == volume.name);
             if old.any(|it| it.mount.is_none()) {
                 volumes::provide_file_system(volume)?;
+                let device = format!("/dev/hotspare/{}", volume.name);
+                volumes::try_options(volume, &device).map_err(StepFailure::for_good)?;
             }
         }
         gate::widen(&self.before, &self.after)?;
@@ -209,6 +220,8 @@ impl Step {
         for volume in self.new_volumes() {
             if volumes::replica(volume, &self.plan.me) != Replica::Used {
                 volumes::create(volume, &self.plan.me, true)?;
+                let backing = volumes::backing(volume, &self.plan.me);
+                volumes::try_options(volume, &backing).map_err(StepFailure::for_good)?;
                 unused.push(volume);
             }
         }
@@ -217,7 +230,7 @@ impl Step {
         let result = imports.finish().and_then(|()| self.advance(&unused));
         let restarted = Job::Start.queue(&stopped);
         result.and(restarted).map_err(|failure| StepFailure {
-            was_disruptive: !stopped.is_empty(),
+            is_final: !stopped.is_empty(),
             ..failure.into()
         })?;
         let message = format!("{name}: applied the configuration to the running group");

@@ -4,6 +4,7 @@
 use crate::report::hash;
 use hotspare_backing::{length, offline};
 use hotspare_bus::jobs::Job;
+use hotspare_cluster::machine::can_mount;
 use hotspare_config::{AbandonedGeneration, Config, Group, PATH, Volume};
 use hotspare_daemon::{active_config, say};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
@@ -49,7 +50,7 @@ pub fn replica(volume: &Volume, me: &str) -> Replica {
     }
 }
 
-fn backing(volume: &Volume, me: &str) -> String {
+pub fn backing(volume: &Volume, me: &str) -> String {
     volume.backings[me].path.to_string_lossy().into_owned()
 }
 
@@ -153,6 +154,22 @@ pub fn provide_file_system(volume: &Volume) -> Result {
         volume.name
     );
     cmd!(format!("mkfs.{kind}"), &device).run().map(drop)
+}
+
+/// Fails if the options of a volume's new mount keep the file system on `source` from being mounted.
+pub fn try_options(volume: &Volume, source: &str) -> Result {
+    let mount = volume.direct_mount();
+    let Some((mount, options)) = mount.and_then(|it| Some((it, it.options.as_ref()?))) else {
+        return Ok(());
+    };
+    let works = |options: &str| can_mount(source, &mount.kind, &format!("{options},ro,loop"));
+    ensure!(
+        works(options) || !works("defaults"),
+        No,
+        "{} cannot be mounted with {options}; correct the line",
+        mount.mount_point
+    );
+    Ok(())
 }
 
 /// Creates the replica unless it exists. The command refuses a backing that has other data.

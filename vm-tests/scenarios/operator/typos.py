@@ -21,6 +21,7 @@ GOOD += """group "default" {
     address "192.0.2.100/24" interface="eth1"
 }
 """
+NEW_VOLUME = 'volume "media" port=7410 {\nbacking "/var/lib/media.img"\ncreate size="48MiB"\nmount "/srv/media" type="ext4" options="noatim"\n}'
 UNITS = {
     "wiki": writer_unit("wiki", "ExecStartPre=/bin/sh -c '[ $(hostname) != typo ]'"),
     "broken": "[Service]\nExecStart=/usr/bin/false\n",
@@ -89,6 +90,7 @@ with subtest("push undoes a change that breaks the group"):
         ('unit "wiki.service"', 'unit "broken.service"', "broken.service has failed"),
         ('unit "wiki.service"', 'unit "wiki.service"; probe "tcp" "127.0.0.1:81"', "probe tcp 127.0.0.1:81 has failed"),
         ('unit "wiki.service"', 'unit "wiki.service"; hostname "typo"', "wiki.service has failed"),
+        ('unit "wiki.service"', f'unit "wiki.service"\n{NEW_VOLUME}', "/srv/media cannot be mounted with noatim"),
     ):
         edit(old, new, beta)
         t.assertRegex(beta.fail("hotspare push 2>&1", timeout=120), f"undone.*on alpha: {reason}")
