@@ -123,7 +123,8 @@ def main(action: str) -> int:
     if tmpfiles_rules(OLD) != tmpfiles_rules(NEW):
         results.append(subprocess.call(["systemd-tmpfiles", "--create", "--remove", "--exclude-prefix=/dev"]) in (0, os.EX_DATAERR, os.EX_CANTCREAT))
     results.append(run("reload"))
-    restart_addresses()
+    if not (NEW / "nixos-version").exists():  # a host of real nixpkgs has the units themselves
+        restart_addresses()
     results += [run("restart"), run("start")]
     time.sleep(0.25)  # the minimum time for which NixOS lets events settle
     crashing = [name for name in list_units("auto-restart") if systemctl("show", "-P", "ExecMainStatus", name).strip() != "0"]
