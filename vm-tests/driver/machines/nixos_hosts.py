@@ -7,6 +7,7 @@ Debian's programs or by tests/nixos/real/stand_in.py.
 from __future__ import annotations
 
 import ast
+import hashlib
 import json
 import os
 import re
@@ -22,9 +23,8 @@ from machines.nixos_store import REPO, SYSTEM, Store
 REAL = REPO / "tests/nixos/real"
 MODEL = REPO / "tests/nixos/nixpkgs/nixos"
 REFERENCE = re.compile(r"(/nix/store/[a-z0-9]{32}-[\w+.?=-]+)((?:/[\w+.@-]+)*)")
-DEBIAN_PACKAGES = {
-    name: name for name in ("bash", "coreutils", "curl", "diffutils", "e2fsprogs", "findutils", "iproute2", "iptables", "jq", "kmod", "nftables", "procps")
-} | {
+SAME_NAMES = "bash coreutils curl diffutils e2fsprogs findutils iproute2 iptables jq kmod nftables procps rsync".split()
+DEBIAN_PACKAGES = {name: name for name in SAME_NAMES} | {
     "bash-interactive": "bash",
     "coreutils-full": "coreutils",
     "gawk": "mawk",
@@ -181,12 +181,15 @@ class RealHosts:
         self._link_all(host["systemdPackages"], "lib/systemd/system", units)
         for name, unit in host["units"].items():
             text = unit["text"] or ""
+            # As on NixOS, equal units have the same store path on all hosts. The footprint monitor compares that path.
+            file = f"/nix/store/{hashlib.sha256(text.encode()).hexdigest()[:32]}-unit/{name}"
+            write(self.store.host_path(file), text)
             if not unit["enable"]:
                 link("/dev/null", units / name)
             elif unit["overrideStrategy"] == "asDropin" or os.path.lexists(units / name):
-                write(units / f"{name}.d/overrides.conf", text)
+                link(file, units / f"{name}.d/overrides.conf")
             else:
-                write(units / name, text)
+                link(file, units / name)
             self._provide(text)
             for alias in unit["aliases"]:
                 link(name, units / alias)

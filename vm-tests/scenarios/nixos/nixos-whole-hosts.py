@@ -1,10 +1,11 @@
 # Whole hosts of the nixpkgs in $NIXPKGS keep twelve services running through switchovers, a switch, a rollback, reboots and a power cut.
 # alpha has scripted networking and dhcpcd, beta has NetworkManager, and the witness has networkd and nftables.
-# lab-packages: network-manager iptables libfile-slurp-perl libjson-perl libnbd-bin fuse3 e2fsprogs
+# lab-packages: network-manager iptables libfile-slurp-perl libjson-perl libnbd-bin fuse3 e2fsprogs rsync
 # lab-nixpkgs: yes
 # lab-slow: yes
 from data_site import DEVICE_FILES
 from fixtures.nixos_steps import switch_command
+from machine import until
 from machines.nixos_hosts import REAL, RealHosts
 
 SERVICES = """caddy forgejo grafana home-assistant immich-server immich-machine-learning jellyfin postgresql prometheus redis-immich traefik
@@ -35,6 +36,13 @@ def assert_serves(primary):
     client.wait_until_succeeds("ping -c1 -W1 192.0.2.100 && ping -c1 -W1 192.0.2.101", timeout=10)
 
 
+def find_primary():
+    """Returns the candidate that has got the lease after a cold start, which depends on how fast each has booted."""
+    primary = until(lambda: next((node for node in (alpha, beta) if node.execute("systemctl is-active jellyfin")[0] == 0), None), 240, pause=1)
+    assert primary, "no candidate has started the services"
+    return primary
+
+
 def assert_no_failed_units():
     for node in NODES:
         t.assertEqual(node.succeed("systemctl list-units --failed --no-legend"), "", node.name)
@@ -43,8 +51,11 @@ def assert_no_failed_units():
 
 def histories(primary):
     """Returns what each server has recorded on the volume."""
-    files = primary.succeed("find /var/lib -maxdepth 4 -name '*.history'").split()
-    return {file: primary.succeed(f"cat {file}").splitlines() for file in files}
+    found = {}
+    for line in primary.succeed("find /var/lib -maxdepth 4 -name '*.history' -exec grep -H . {} +").splitlines():
+        file, event = line.split(":")
+        found.setdefault(file, []).append(event)
+    return found
 
 
 def leases():
@@ -57,7 +68,11 @@ with subtest("the hosts boot, and their own units configure the network"):
     for node in NODES:
         for unit in MANAGERS[node.name].split():
             node.wait_for_unit(unit)
-    assert_serves(alpha)
+    first_primary = find_primary()
+    assert_serves(first_primary)
+    if first_primary is beta:
+        beta.succeed("hotspare switchover")
+        assert_serves(alpha)
     assert_no_failed_units()
 
 with subtest("twelve switchovers stop and start every server in order"):
@@ -112,8 +127,7 @@ with subtest("the cluster returns after a shutdown of all nodes"):
         node.shutdown()
     for node in NODES:
         node.start()
-    witness.wait_until_succeeds("ping -c1 -W1 192.0.2.100")
-    primary = beta if alpha.execute("mountpoint /var/lib/postgresql")[0] else alpha
+    primary = find_primary()
     assert_serves(primary)
     t.assertEqual(histories(primary), {file: [*lines, "stop beta", f"start {primary.name}"] for file, lines in before.items()})
     assert_no_failed_units()
