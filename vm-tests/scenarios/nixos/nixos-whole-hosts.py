@@ -88,7 +88,7 @@ for action, systems in (("a switch", second), ("a rollback", first)):
     with subtest(f"{action} that changes the network, the firewall and four services causes no failover"):
         held, before = leases(), histories(alpha)
         for node in NODES:
-            log.info(node.succeed(switch_command(systems[node.name])))
+            node.succeed(switch_command(systems[node.name]))
         assert_serves(alpha)
         t.assertEqual(leases(), held)
         changed = {file.split("/")[3] for file, lines in histories(alpha).items() if lines != before[file]}
