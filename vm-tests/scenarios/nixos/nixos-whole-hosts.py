@@ -1,4 +1,4 @@
-# Whole hosts of the nixpkgs in $NIXPKGS keep twelve services running through switchovers, a switch, a rollback, reboots and a power cut.
+# Whole hosts of the nixpkgs in $NIXPKGS keep thirteen services running through switchovers, a switch, a rollback, reboots and a power cut.
 # alpha has scripted networking and dhcpcd, beta has NetworkManager, and the witness has networkd and nftables.
 # lab-packages: network-manager iptables libfile-slurp-perl libjson-perl libnbd-bin fuse3 e2fsprogs rsync
 # lab-nixpkgs: yes
