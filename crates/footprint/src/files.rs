@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 pub const FILES_MAX: usize = 4096;
 /// Only this many bytes of a file are compared.
 pub const CONTENT_MAX: u64 = 4 << 20;
-const LOGIN_UIDS: std::ops::Range<u32> = 1000..60000;
+/// Above these, NixOS has its build users, and the IDs that the module derives for services.
+const LOGIN_UIDS: std::ops::Range<u32> = 1000..30000;
 /// The fingerprint of a path that does not exist.
 pub const MISSING: u64 = 0;
 
@@ -338,7 +339,9 @@ mod tests {
     #[test]
     fn only_login_accounts_are_compared() {
         assert_eq!(
-            login_accounts("db:x:101:1\nzoe:x:1000:1\n+\nanna:x:1001:1\nnobody:x:65534:1"),
+            login_accounts(
+                "db:x:101:1\nzoe:x:1000:1\n+\nanna:x:1001:1\napp:x:40000:1\nnobody:x:65534:1"
+            ),
             "anna:1001\nzoe:1000\n"
         );
     }

@@ -1,5 +1,6 @@
 # A service whose ID NixOS has allocated joins a group without usermod or chown, although that ID is taken on the standby.
 # lab-machines: alpha beta
+# lab-packages: rsync
 # lab-slow: yes
 from volumes import wait_equal
 

@@ -125,7 +125,14 @@ impl StartSettings {
         let unit = &self.unit;
         let mut paths: Vec<String> = vec![unit.value("RootDirectory"), unit.value("RootImage")];
         if !is_chrooted(unit) {
-            paths.extend(unit.list(&SANDBOX));
+            // systemd ignores an entry below another one of the same directive.
+            for listed in SANDBOX.map(|key| unit.list(&[key])) {
+                let is_nested = |path: &Path| {
+                    let mut parents = path.ancestors().skip(1);
+                    parents.any(|parent| listed.iter().any(|it| parent == Path::new(it)))
+                };
+                paths.extend(listed.iter().filter(|it| !is_nested(it.as_ref())).cloned());
+            }
         }
         paths.extend(
             binds(unit)
@@ -241,5 +248,13 @@ mod tests {
             "",
         );
         assert_eq!(settings.commands, [["/bin/b", "2"]]);
+    }
+
+    #[test]
+    fn a_sandbox_needs_only_the_outer_paths_of_each_directive() {
+        let shown = "ReadWritePaths=/srv/a\nReadWritePaths=/srv/a/lfs\nReadOnlyPaths=/srv/a/keys";
+        let mut paths = StartSettings::parse(shown, "").sandbox_paths();
+        paths.sort();
+        assert_eq!(paths, ["/srv/a", "/srv/a/keys"]);
     }
 }
