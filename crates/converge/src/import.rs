@@ -60,6 +60,9 @@ impl<'a> Imports<'a> {
             spec.map_or(Ok(()), |spec| {
                 spec.check_new_directory(&bind.mount.mount_point)
             })?;
+            if self.import(bind).from.exists() {
+                ensure_rsync()?;
+            }
             let Some(local) = local_data(bind, spec) else {
                 continue;
             };
@@ -178,7 +181,6 @@ impl<'a> Imports<'a> {
             copy.run(pass).map(drop)
         };
         import.stage(|from, to| {
-            ensure_rsync()?;
             let result = std::thread::scope(|scope| scope.spawn(|| run(from, to)).join());
             result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })

@@ -1,5 +1,6 @@
 # The PostgreSQL example in docs/nixos.md creates its volume and loses no committed row in a power cut, a switch, a rollback or a disk replacement.
 # lab-machines: alpha beta
+# lab-packages: rsync
 from database import COMMITS
 from fixtures.nixos_steps import switch_without_failover, wait_until_healthy
 from machines.nixos_store import documented

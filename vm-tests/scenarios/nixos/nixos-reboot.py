@@ -1,4 +1,5 @@
 # A reboot of the primary stops its services in order, while the node still has its addresses and its VPN.
+# lab-packages: rsync
 # lab-slow: yes
 start_all()
 alpha.wait_for_unit("slow.service")

@@ -1,5 +1,6 @@
 # A volume with a declared size creates itself, and grows with that size under a service that writes. A smaller size changes nothing.
 # lab-machines: alpha beta
+# lab-packages: rsync
 # lab-slow: yes
 from fixtures.convergence import FILES, assert_nothing_lost, invocations, is_writing_to_volume, notices, wait_for, wait_until_settled, writer_unit
 

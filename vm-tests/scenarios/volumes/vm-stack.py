@@ -1,5 +1,6 @@
 # LVM on LUKS with two file systems and a bind mount: created by one command, flushed on a switchover, and torn down after a partition.
 # lab-machines: alpha beta
+# lab-packages: rsync
 # lab-slow: yes
 # lab-config: volume "data" { backing "/dev/vdb"; luks key-file="/etc/data.key"; lvm "shop" { mount "/srv/db" type="ext4" lv="db" size="24MiB"; mount "/srv/files" type="ext4" lv="files"; }; bind "/srv/files/www" "/srv/www"; }; outage-budget "15s"; hold-down "1s"
 import os
