@@ -1,6 +1,6 @@
 # `hotspare voters` hands each stage to a standalone witness, which afterwards accepts the candidates' file.
 # lab-packages: openssh-server openssh-client sudo polkitd
-# lab-spares: cloud third
+# lab-spares: cloud gamma
 # lab-config: outage-budget "8s"
 # lab-slow: yes
 import re
@@ -12,7 +12,7 @@ FILE = "/etc/hotspare/cluster.kdl"
 
 (cloud.root / "usr/bin/lab-witness").replace(cloud.root / "usr/bin/hotspare")
 start_all()
-logins(alpha, beta, witness, cloud, third)
+logins(alpha, beta, witness, cloud, gamma)
 alpha.wait_until_succeeds("hotspare status", 60)
 client.wait_until_succeeds("curl -sf -m 1 http://vip/who | grep -x alpha")
 start_watching(client)
@@ -44,10 +44,10 @@ with subtest("a new candidate's file has no record either"):
     alpha.succeed("hotspare status --wait", "hotspare remove-node witness", timeout=120)
 
 with subtest("all voters can be standalone"):
-    for node in (witness, third):
+    for node in (witness, gamma):
         node.succeed("rm -rf /etc/hotspare/* /var/lib/hotspare*/*; cp /usr/bin/lab-witness /usr/bin/hotspare; setsid -f hotspare witness >>/var/log/witness.log 2>&1")
-    t.assertIn("the voters are now", alpha.succeed("hotspare voters cloud witness third", timeout=600))
-    t.assertEqual(set(re.findall("alpha|beta|cloud|witness|third", beta.succeed("hotspare voters"))), {"cloud", "witness", "third"})
+    t.assertIn("the voters are now", alpha.succeed("hotspare voters cloud witness gamma", timeout=600))
+    t.assertEqual(set(re.findall("alpha|beta|cloud|witness|gamma", beta.succeed("hotspare voters"))), {"cloud", "witness", "gamma"})
 
 with subtest("the standby takes over with their votes"):
     beta.wait_until_succeeds("hotspare status", 60)
