@@ -5,7 +5,7 @@
 use super::distribute::Rollout;
 use crate::ensure_no_problems;
 use hotspare_config::{Config, Group, Volume};
-use hotspare_daemon::admission::data::{has_volume, shares_backing};
+use hotspare_daemon::admission::data::{can_leave, has_volume, shares_backing};
 use hotspare_daemon::admission::local_data;
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::RevisionStore;
@@ -70,8 +70,14 @@ impl Transition<'_> {
                     .mounts()
                     .any(|mount| (self.has_files)(&mount.mount_point))
         };
-        let returns =
-            |volume: &&Volume| is_rollback || (old.removed_data.is_some() && is_outdated(volume));
+        // The last volumes that have left together with their services still have the current data.
+        let is_current = |volume: &Volume| {
+            old.volumes.is_empty() && can_leave(self.after, self.before, &volume.name)
+        };
+        let returns = |volume: &&Volume| match old.removed_data {
+            Some(_) => is_rollback || is_outdated(volume),
+            None => is_rollback && !is_current(volume),
+        };
         if let Some(volume) = new
             .volumes
             .iter()
@@ -308,6 +314,17 @@ mod tests {
                 None,
                 "the change itself is allowed"
             );
+        }
+    }
+
+    #[test]
+    fn a_volume_that_has_left_with_its_service_can_return() {
+        let with_service = format!("{VOLUME}\nunit \"wiki.service\"");
+        for (earlier, is_refused) in [(with_service.as_str(), false), (VOLUME, true)] {
+            for route in [Route::Push, Route::Rollback] {
+                let refusal = refusal(&[earlier, ""], earlier, route, |_| false);
+                assert_eq!(refusal.is_some(), is_refused, "{earlier}");
+            }
         }
     }
 
