@@ -6,11 +6,12 @@ use hotspare_checks::Finding;
 use hotspare_checks::start::check_drivers;
 use hotspare_config::ProbeKind;
 use hotspare_config::parts::other_state_directory;
-use hotspare_config::{Address, Config, Group, Mount, Probe, Volume};
+use hotspare_config::{Address, BindMount, Config, Group, Mount, Probe, Volume};
 use hotspare_core::eligibility::EligibilityImpact;
 use hotspare_daemon::{cgroup, identity, renumbering};
 use hotspare_ipc::activation::Rejection;
 use hotspare_ipc::gate_files::open_file;
+use hotspare_node::revisions::RevisionStore;
 use hotspare_os::{files, mounts, prelude::*};
 use hotspare_protocol::local_networks;
 use hotspare_units::held_back::has_state_in;
@@ -45,6 +46,7 @@ pub const PUSH: &[Check] = &[
     sizes,
     directories,
     bind_sources,
+    local_files,
     drivers,
     removed_volumes,
     addresses,
@@ -404,6 +406,37 @@ fn bind_sources(change: &Change) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Finds the local files that a new bind could not import, or that it would hide because its volume has older ones.
+fn local_files(change: &Change) -> Vec<String> {
+    let Change { before, after, .. } = *change;
+    let problem = |bind: &BindMount| {
+        let (source, place) = (&bind.source, &bind.mount.mount_point);
+        if before.mounts().all(|it| *it != bind.parent) || !Path::new(source).exists() {
+            return hotspare_volume_steps::ensure_rsync()
+                .err()
+                .map(String::from);
+        }
+        let had_bind = |text: &str| {
+            let groups = hotspare_node::edit::parse(text).map_or_default(|it| it.groups);
+            let mut binds = groups.iter().flat_map(Group::binds);
+            binds.any(|it| it.source == *source)
+        };
+        let time = RevisionStore::system().end_of(had_bind)?;
+        let mut find = cmd!("find", place, "-type", "f", "-newermt", format!("@{time}"));
+        let file = find.args(["-print", "-quit"]).run().ok()?;
+        let file = hotspare_daemon::strip_controls(file.lines().next()?);
+        Some(format!(
+            "{file} was written after {place} had left its volume, and the older data in {source} would hide it; \
+             move one of the two directories away"
+        ))
+    };
+    let known = before.storage_parts();
+    let new = after.binds().filter(|it| !known.contains(&it.part()));
+    new.filter(|it| change.is_primary && Path::new(&it.mount.mount_point).exists())
+        .filter_map(problem)
+        .collect()
 }
 
 /// Returns whether `unit` of `group` has its state or an open file in `directory`.

@@ -2,6 +2,7 @@
 
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{say, say_error};
+use hotspare_ipc::deployment::Deployed;
 use hotspare_ipc::{CandidateSummary, ControlReply, ControlRequest, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 use hotspare_os::prelude::*;
@@ -48,11 +49,20 @@ fn wait_for_handover(group: &str) -> bool {
     })
 }
 
-/// Warns if a possible target reports a fault, and leaves a user at a terminal time to cancel.
+/// Warns if a possible target reports a fault or an import is pending, and leaves a user at a terminal time to cancel.
 ///
 /// The finding may be outdated, so it is no refusal. A question would block a script that inherits the terminal.
 pub fn warn_of_unhealthy_target(group: &str, to: Option<&str>) {
-    let mut has_warned = false;
+    let held_back = Deployed::generated(group).unwrap_or_default().held_back;
+    let config = hotspare_node::node::config();
+    let storage = config.and_then(|it| Some(it.group(group)?.storage_parts()));
+    let mut has_warned = storage.is_some_and(|it| !it.is_disjoint(&held_back));
+    if has_warned {
+        say_error!(
+            "hotspare: warning: an import is pending. It starts over, and {group} returns to the node that has the \
+             data, unless that is in maintenance."
+        );
+    }
     let candidates = group_status(group).into_iter().flat_map(|it| it.candidates);
     for node in candidates.filter(|it| it.ready && !it.holder && to.is_none_or(|to| to == it.name))
     {

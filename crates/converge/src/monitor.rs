@@ -110,6 +110,14 @@ pub struct Monitor {
     lease_client: Option<Parts>,
 }
 
+/// Returns one of the services that wait for an import, unless any of them still runs on its local data.
+fn stopped_service(inputs: &Inputs) -> Option<&String> {
+    let held_back = inputs.generated.as_ref()?.held_back.iter();
+    let mut services = held_back.filter(|it| it.ends_with(".service"));
+    let is_down = !services.clone().any(|it| is_running(it));
+    services.next().filter(|_| is_down)
+}
+
 impl Monitor {
     pub fn poll(&mut self, active: Option<&Active>, me: &str, status: &GroupStatus) {
         if status.role == Role::Lock || status.role == Role::Holder {
@@ -232,7 +240,11 @@ impl Monitor {
             }
             Ok(Outcome::Copying(percent)) => {
                 let text = format!("copying data to the volume ({} %)", percent / 5 * 5);
-                (notice(&Some(text)), Progress::Copying(percent))
+                let reason = match stopped_service(inputs) {
+                    Some(unit) => fault(&format!("{unit} waits until it has finished {text}")),
+                    None => notice(&Some(text)),
+                };
+                (reason, Progress::Copying(percent))
             }
             Ok(Outcome::AwaitsNode(text)) => {
                 (notice(&Some(text.clone())), Progress::AwaitsNode(text))

@@ -75,6 +75,13 @@ impl RevisionStore {
             .collect()
     }
 
+    /// Returns when the last revision that `matches` was replaced, in Unix seconds.
+    pub fn end_of(&self, matches: impl Fn(&str) -> bool) -> Option<u64> {
+        let all = self.list();
+        let is_match = |it: &Revision| self.text(it.number).is_ok_and(|text| matches(&text));
+        Some(all.get(all.iter().rposition(is_match)? + 1)?.time)
+    }
+
     pub fn text(&self, number: u64) -> Result<String> {
         let what = format!("cannot read revision {number} (see `hotspare config list`)");
         std::fs::read_to_string(self.path(number)).context(Exit::No, what)

@@ -4,6 +4,7 @@ use crate::assessment::assess;
 use crate::snapshot::Snapshot;
 use crate::verdict::Protection;
 use hotspare_ipc::activation::{Progress, Published};
+use hotspare_ipc::deployment::Deployed;
 use hotspare_node::active;
 use hotspare_os::{prelude::*, wait};
 use std::time::Duration;
@@ -33,6 +34,13 @@ fn ensure_nothing_is_pending(snapshot: &Snapshot) -> Result {
         Some(Progress::Deferred(why) | Progress::AwaitsNode(why)) => fail!(TempFail, "{why}"),
         Some(Progress::Failed(why)) => fail!(No, "{why}"),
         Some(_) => fail!(TempFail, "the configuration is still being applied"),
+    }
+    // A later edit or a boot does not end the import of an earlier one.
+    for group in snapshot.local_groups() {
+        let waiting = Deployed::generated(&group.name).and_then(|mut it| it.held_back.pop_first());
+        if let Some(part) = waiting {
+            fail!(TempFail, "{part} is not in effect yet");
+        }
     }
     let busy = Published::read().unwrap_or_default().busy_peers;
     ensure!(

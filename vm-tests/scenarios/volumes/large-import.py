@@ -21,7 +21,7 @@ def apply(text):
 
 
 for node in (alpha, beta, witness):
-    for path, text in (FILES | {CONFIG[1:]: BEFORE, "etc/systemd/system/wiki.service": writer_unit("wiki")}).items():
+    for path, text in (FILES | {CONFIG[1:]: BEFORE, **{f"etc/systemd/system/{it}.service": writer_unit(it) for it in ("wiki", "forum")}}).items():
         (node.root / path).parent.mkdir(parents=True, exist_ok=True)
         (node.root / path).write_text(text)
 start_all()
@@ -40,6 +40,12 @@ with subtest("status shows the copy, and withdrawing the edit leaves nothing beh
     t.assertEqual(alpha.succeed("ls -A /srv/data").split(), ["lost+found"])
     t.assertEqual(invocations(alpha, "wiki.service", "nginx.service"), running)
 
+with subtest("push refuses the edit if the primary lacks rsync"):
+    alpha.succeed("mkdir /root/bin /root/local; mv /usr/bin/rsync /root/bin; mv /usr/local/bin/rsync /root/local")
+    beta.copy_text(CONFIG, AFTER)
+    t.assertRegex(beta.fail("hotspare push 2>&1"), "(?s)no changes were made.*rsync is not installed")
+    alpha.succeed("mv /root/bin/rsync /usr/bin; mv /root/local/rsync /usr/local/bin")
+
 with subtest("push shows the copy too, and the service stops for a fraction of it"):
     beta.copy_text(CONFIG, AFTER)
     t.assertIn("100%  copying the data", beta.succeed("hotspare push 2>&1", timeout=150))
@@ -53,3 +59,23 @@ with subtest("the standby has all of it"):
     beta.succeed("hotspare status --wait 60s", "hotspare switchover")
     t.assertEqual(beta.succeed("sha256sum /var/lib/wiki/blob"), digest)
     assert_nothing_lost("wiki", beta, alpha, beta)
+
+with subtest("the directory cannot return over newer local files"):
+    apply(BEFORE)
+    beta.succeed("hotspare status --wait 60s")
+    beta.wait_until_succeeds("touch -d '+1 minute' /var/lib/wiki/newer")
+    beta.copy_text(CONFIG, AFTER)
+    t.assertIn("/var/lib/wiki/newer was written after", beta.fail("hotspare push 2>&1"))
+    beta.succeed("rm /var/lib/wiki/newer; hotspare push", timeout=120)
+    t.assertEqual(beta.succeed("sha256sum /var/lib/wiki/blob"), digest)
+
+with subtest("status tells if a service is down for a copy, also after another edit"):
+    beta.copy_text("/usr/local/bin/rsync", SLOW_RSYNC)
+    beta.succeed("chmod +x /usr/local/bin/rsync; mkdir /var/lib/forum; head -c 24M /dev/urandom > /var/lib/forum/blob")
+    text = AFTER.replace(BIND, BIND + "\n" + BIND.replace("wiki", "forum")).replace("unit wiki.service", "unit wiki.service; unit forum.service")
+    apply(text)
+    apply(text + "// edited\n")
+    beta.wait_until_succeeds("(hotspare status || true) | grep 'reason: .*forum.service waits until it has finished copying'")
+    t.assertEqual(beta.execute("hotspare status --wait 1s")[0], 75)
+    beta.succeed("hotspare status --wait 100s", timeout=120)
+    wait_for("import", lambda: is_writing_to_volume(beta, "forum"), beta)
