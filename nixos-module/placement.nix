@@ -96,16 +96,19 @@ let
       replicaNote =
         lib.optionalString (cfg.groups.${name}.replica != null)
           "\nIf they store files, add them to a second group with a volume and `follows = \"${name}\"` instead.";
-      defined = filter inventory.exists unplaced;
-      opaque = subtractLists defined unplaced;
+      movable = filter (unit: !exceptions.servesHost unit) unplaced;
+      defined = filter inventory.exists movable;
+      opaque = subtractLists defined movable;
       additions =
         optional (defined != [ ]) "${option}.modules = ${nixList (sortedSet (map nameFor defined))};"
         ++ optional (opaque != [ ]) "${option}.services = ${nixList opaque};";
+      proposal = lib.optionalString (
+        movable != [ ]
+      ) "\nTo make them fail over, add: ${toString additions}${replicaNote}";
     in
     optional (checkedGroups != [ ] && unplaced != [ ]) ''
       services.hotspare: these units are in no group: ${commas unplaced}.
-      Each node runs them with its own data and certificates, and a standby has neither the data nor the address of a group.
-      To make them fail over, add: ${toString additions}${replicaNote}
+      Each node runs them with its own data and certificates, and a standby has neither the data nor the address of a group.${proposal}
       To keep them on every node, add: ${option}.exclude = ${exclusions grouped unplaced};'';
 
   leadersOf = name: closure (it: filter lib.isString [ (cfg.groups.${it}.follows or null) ]) [ name ];

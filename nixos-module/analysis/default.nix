@@ -132,7 +132,8 @@ let
         layout
         unmountable
         ;
-      pathsOfJobs = lib.filterAttrs (_: paths: paths != [ ]) (
+      # A backup must not be stored on the volume that it protects.
+      pathsOfJobs = lib.filterAttrs (job: paths: paths != [ ] && !exceptions.isBackup job) (
         lib.genAttrs jobs (job: offStorage (found.uncertainOf job))
       );
       started = intersect (inventory.startedAtBoot ++ closure inventory.pullsIn members.requested) units;

@@ -116,6 +116,11 @@ rec {
       ||
         isDefinedIn (lib.concatStringsSep "|" baseModules) name
         && !isDefinedIn "security/agnos.*|services/(system/kerberos|hardware/(scanservjs|vdr)).*" name;
+  # These work for the whole host, so a failover is never proposed. Their guests and jobs may need one.
+  servesHost =
+    name:
+    matches "(scrutiny-collector|clamav-freshclam)[.].*" name
+    || isDefinedIn "virtualisation/(docker|podman|libvirtd|containerd|incus)([.]nix|/.*)?|services/scheduling/(atd|f?cron)[.]nix|services/networking/dnscrypt-proxy.*" name;
   # A dependency from these directories may be a VPN, a resolver or an agent that the standby needs too.
   mayServeHost = isDefinedIn "services/(networking|network-filesystems|security|monitoring|logging|cluster|admin)/.*";
   # What modules call the part that runs on every host, beside their server.

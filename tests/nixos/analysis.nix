@@ -238,6 +238,17 @@ in
         systemd.timers.copy.wantedBy = [ "timers.target" ];
       })).units
   );
+  "the destination of a backup is not proposed for the volume" = expect "" (
+    messages (
+      withModule (
+        { modulesPath, ... }: {
+          _file = "${modulesPath}/services/backup/archive.nix";
+          systemd.services.archive.script = "archive /var/lib/notes /mnt/backup";
+          systemd.timers.archive.wantedBy = [ "timers.target" ];
+        }
+      )
+    )
+  );
   "a job's own state is reported" = contains "own state does not: bill.service" (
     messages (withModule {
       systemd.services.bill = {

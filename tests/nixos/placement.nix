@@ -142,6 +142,23 @@ in
         ];
         wants = [ "index.socket" ];
       });
+  "a scheduler of the host is reported, but not proposed for a group" =
+    let
+      text = messages (
+        withModule (
+          { modulesPath, ... }: {
+            _file = "${modulesPath}/services/scheduling/cron.nix";
+            systemd.services.cron = daemon { };
+          }
+        )
+      );
+    in
+    expect [ true false ] (
+      map (it: lib.hasInfix it text) [
+        "in no group: cron.service."
+        "To make them fail over"
+      ]
+    );
   "a modular service is not part of the base system" = contains "in no group: shop.service." (
     messages (
       withModule (
