@@ -58,10 +58,10 @@
         welcomeText = ''
           1. In `flake.nix`, set the URL of hotspare, and replace `YY.MM` with the release that `nixos-version` shows.
           2. Copy each machine's `/etc/nixos` to `hosts/NAME`, where NAME is its host name. The names must differ.
-          3. In `cluster.nix`, replace `alpha`, `beta` and `witness` with those names. Set their addresses, an unused address for clients, and its interface.
+          3. In `cluster.nix`, replace `alpha`, `beta` and `witness` with those names. Set their addresses, an unused address for clients, and its interface. Replace nginx with your service.
           4. If this directory is in a Git repository, run `git add .` now and after the next step.
           5. Create the keys with `nix run .#keys -- NAME...`, which logs in to each machine as root. For agenix or sops-nix, see its `--help`.
-          6. For each machine, run `nixos-rebuild switch --flake .#NAME --target-host root@NAME`.
+          6. For each machine, run `nixos-rebuild switch --flake .#NAME --target-host root@NAME`. If one already runs the service, switch it last.
           7. Run `hotspare status` on one of them.
         '';
       };

@@ -8,7 +8,7 @@ let
 in
 {
   networking.firewall.allowedTCPPorts = [ 80 ];
-  services.nginx.enable = config.services.hotspare.isCandidate;
+  services.nginx.enable = lib.mkIf config.services.hotspare.isCandidate true;
 
   services.hotspare = {
     enable = true;

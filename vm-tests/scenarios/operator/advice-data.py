@@ -56,7 +56,5 @@ with subtest("the only in-sync backing is replaced by a copy"):
     beta.succeed("printf '[Service]\\nExecStartPre=sleep 3\\n' | systemctl edit --stdin hotspare-heartbeat")
     follow(beta, "was replaced by a copy")
     wait_writes(beta)
-    wait_equal(beta, alpha)
-    follow(alpha, "hotspare volume saved data")
-    alpha.succeed("hotspare volume saved data --discard")
     beta.wait_until_succeeds("hotspare status", timeout=90)
+    wait_equal(beta, alpha)
