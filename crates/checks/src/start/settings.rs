@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_sandbox_needs_only_the_outer_paths_of_each_directive() {
-        let shown = "ReadWritePaths=/srv/a\nReadWritePaths=/srv/a/lfs\nReadOnlyPaths=/srv/a/keys";
+        let shown = "ReadWritePaths=/srv/a /srv/a/lfs\nReadOnlyPaths=/srv/a/keys";
         let mut paths = StartSettings::parse(shown, "").sandbox_paths();
         paths.sort();
         assert_eq!(paths, ["/srv/a", "/srv/a/keys"]);
