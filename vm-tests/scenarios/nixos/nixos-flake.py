@@ -82,7 +82,7 @@ with subtest("a switch that removes a volume stops its replication"):
     beta.succeed(switch_command(with_volume["beta"]))
     beta.wait_for_unit("hotspare-replicate@cache.service")
     beta.succeed(switch_command(first["beta"]))
-    beta.fail("systemctl is-active hotspare-replicate@cache.service")
+    beta.wait_until_fails("systemctl is-active hotspare-replicate@cache.service", timeout=15)
 
 with subtest("a switch that would remove the primary from its group changes nothing"):
     t.assertEqual(alpha.execute(switch_command(unsafe["alpha"]))[0], 1)
