@@ -169,7 +169,7 @@ pub struct FailureTracker {
     /// When this node last held the lease, and when the group was last not healthy on another one.
     held_at: Option<Instant>,
     unhealthy_at: Timestamp,
-    /// Units may still be in the failed state since this node gave up.
+    /// Units may still be in the failed state.
     has_leftovers: bool,
     pub effects: Effects,
 }
@@ -338,6 +338,7 @@ impl FailureTracker {
 
     /// Records that `what` failed permanently.
     pub fn fail(&mut self, what: FailureReport, supervisor: &mut Supervisor, view: &View) {
+        self.has_leftovers = true;
         if view.lease.is_suspended() {
             return; // failed units are checked when the group resumes
         }

@@ -359,3 +359,18 @@ impl Cluster {
         self.restart_units();
     }
 }
+
+#[test]
+fn a_unit_that_fails_once_the_lease_has_gone_does_not_stay_failed() {
+    let is_reset = |failures: &[&str]| {
+        let mut cluster = Cluster::new(super::random_site(&mut super::Rng::new(1)), 2);
+        cluster.nodes[1].machine.failures = failures.iter().map(|it| it.to_string()).collect();
+        (0..120).any(|_| {
+            cluster.step();
+            let (group, tracker) = (&cluster.config.groups[0], &cluster.nodes[1].tracker);
+            tracker.reset_request(group, cluster.now()).is_some()
+        })
+    };
+    assert!(is_reset(&["hotspare-volume@data.service (exit-code)"]));
+    assert!(!is_reset(&[]));
+}
