@@ -126,6 +126,8 @@ pub struct Accounts {
     pub local: Uids,
     /// The unprivileged accounts that run the group's services here.
     pub in_use: Uids,
+    /// NixOS declares them.
+    pub are_declared: bool,
 }
 
 /// Uids by user name.

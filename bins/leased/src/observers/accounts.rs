@@ -7,9 +7,9 @@
 use super::{Outcome, Watched};
 use crate::events::{Accounts, GroupEvent, Uids};
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::cgroup;
 use hotspare_daemon::id_map::{IdMap, read_ids};
-use hotspare_os::files;
+use hotspare_daemon::{active_config, cgroup};
+use hotspare_os::{files, paths};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -27,17 +27,19 @@ impl Accounts {
         group: &str,
         volume: Option<&str>,
     ) -> Vec<Reason> {
-        let fix = || {
-            volume.map(|name| {
-                format!(
-                    " (hotspare volume add {name} --group {group} --data DIRECTORY --align-ids)"
-                )
-            })
+        let fix = |name: &str, uid: u32| match volume {
+            _ if self.are_declared => {
+                format!(" (set users.users.{name}.uid = {uid}, and run: usermod -u {uid} {name})")
+            }
+            Some(volume) => format!(
+                " (hotspare volume add {volume} --group {group} --data DIRECTORY --align-ids)"
+            ),
+            None => String::new(),
         };
         let compare = |(name, uid): (&String, &u32)| match self.local.get(name) {
             Some(local) if local != uid => Some(format!(
                 "user {name} has uid {local}, but uid {uid} on {primary}{}",
-                fix().unwrap_or_default()
+                fix(name, *uid)
             )),
             None if !self.local.is_empty() => Some(format!(
                 "user {name} does not exist, but has uid {uid} on {primary}"
@@ -66,6 +68,7 @@ pub async fn observe(groups: Vec<Watched>) -> Outcome {
             let accounts = Accounts {
                 local: passwd.iter().map(stored).collect(),
                 in_use: passwd.iter().filter(is_in_use).map(stored).collect(),
+                are_declared: active_config::is_generated(Path::new(paths::CONFIG)),
             };
             group.report(GroupEvent::Accounts(accounts)).await?;
         }
@@ -104,7 +107,7 @@ mod tests {
         let expected = parse_passwd("db:x:101:1\nmail:x:8:8\nweb:x:33:33");
         let accounts = Accounts {
             local: parse_passwd("+\ndb:x:102:1\ndb:x:101:1\nweb:x:33:33"),
-            in_use: Uids::new(),
+            ..Accounts::default()
         };
         assert_eq!(
             describe(&accounts.mismatches("alpha", &expected, "db", None)),
@@ -114,6 +117,12 @@ mod tests {
         assert!(reasons[0].text.ends_with(
             "on alpha (hotspare volume add data --group db --data DIRECTORY --align-ids)"
         ));
+        let on_nixos = Accounts {
+            are_declared: true,
+            ..accounts
+        };
+        let reasons = on_nixos.mismatches("alpha", &expected, "db", Some("data"));
+        assert!(reasons[0].text.contains("(set users.users.db.uid = 101,"));
         assert_eq!(
             Accounts::default().mismatches("alpha", &expected, "db", None),
             []
