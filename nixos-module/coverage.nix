@@ -50,8 +50,8 @@ let
 
   unusedOptions =
     name: group:
-    optional (group.state != { } || group.importFrom != null) ''
-      services.hotspare.groups.${name}: `state` and `importFrom` have no effect without `modules`.
+    optional (group.state != { } || group.accounts != [ ] || group.importFrom != null) ''
+      services.hotspare.groups.${name}: `state`, `accounts` and `importFrom` have no effect without `modules`.
       Remove them, or add: services.hotspare.groups.${name}.modules = ${nixList (namesFor group.services)};'';
 
   errors =
@@ -331,13 +331,29 @@ let
           concatMap (inventory.setting "User") (filter exceptions.isContainer members.services)
         )
       );
-      floating =
+      floating = lib.optionals (
+        hasStorage && (binds != { } || expected.directories != expected.unmounted)
+      ) (floatingOf "users" "uid" ++ floatingOf "groups" "gid");
+      floatingOf =
         kind: id:
-        map (account: "users.${kind}.${lib.strings.escapeNixString account}.${id}") (
-          filter (account: config.users.${kind}.${account}.${id} == null) (
-            sortedSet (members.${kind} ++ inventory.accountKeys kind owners.${kind})
-          )
-        );
+        concatMap (
+          key:
+          let
+            account = config.users.${kind}.${key};
+          in
+          optional (account.${id} == null) {
+            inherit (account) name;
+            setting = "users.${kind}.${lib.strings.escapeNixString key}.${id}";
+            canJoin = binds != { } && !(account.isNormalUser or false);
+          }
+        ) (sortedSet (members.${kind} ++ inventory.accountKeys kind owners.${kind}));
+      unknownAccounts = filter (
+        account:
+        concatMap (kind: inventory.accountKeys kind [ account ]) [
+          "users"
+          "groups"
+        ] == [ ]
+      ) group.accounts;
     in
     {
       # These predict lost data or two active nodes.
@@ -353,6 +369,9 @@ let
             ++ [ "If that is intended, add: ${exclude (ungated ++ unreplicated)}" ]
           )
         )
+        ++ ifAny unknownAccounts (names: ''
+          ${option}.accounts names no user or group of this machine: ${commas names}.
+          Correct the name, or declare the account on all candidates.'')
         ++
           ifAny
             (filter (path: !isWithinAny (filter (isWithinAny (state.withAliases mounts)) group.exclude) path) (
@@ -445,14 +464,23 @@ let
               ${option}: each node allocates its own subordinate IDs for ${user}, so its containers may lose access to their files after a failover.
               Set users.users.${lib.strings.escapeNixString user}.subUidRanges and subGidRanges on all candidates to its ranges in the primary's /etc/subuid and /etc/subgid, and disable autoSubUidGidRange.'')
             (lib.optionals hasStorage rootlessUsers)
-        ++
-          ifAny
-            (lib.optionals (hasStorage && (binds != { } || expected.directories != expected.unmounted)) (
-              floating "users" "uid" ++ floating "groups" "gid"
-            ))
-            (ids: ''
-              ${option}: some accounts that use its storage have no fixed ID, so they may lose access to their files after a failover.
-              Set ${commas ids} to the same number on all candidates.'');
+        ++ ifAny floating (
+          accounts:
+          let
+            inherit (builtins.partition (it: it.canJoin) accounts) right wrong;
+          in
+          lib.concatStringsSep "\n" (
+            [
+              "${option}: some accounts that use its storage have no fixed ID, so they may lose access to their files after a failover."
+            ]
+            ++ ifAny right (
+              it: "Add: ${option}.accounts = ${nixList (sortedSet (builtins.catAttrs "name" it))};"
+            )
+            ++ ifAny wrong (
+              it: "Set ${commas (builtins.catAttrs "setting" it)} to the same number on all candidates."
+            )
+          )
+        );
     };
   allFindings = topology.concatLocalGroups (
     name: group: optional (group.modules ++ group.services != [ ]) (findings name group)

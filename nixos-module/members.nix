@@ -60,7 +60,9 @@ let
     + lib.mod (fromTOML "n = 0x${builtins.substring 0 8 (builtins.hashString "sha256" name)}").n 29000;
   accountsOf =
     kind: name: group:
-    lib.optionals (mountPointsOf group != [ ]) groups.${name}.derived.members.${kind};
+    lib.optionals (mountPointsOf group != [ ]) (
+      groups.${name}.derived.members.${kind} ++ inventory.accountKeys kind group.accounts
+    );
   # Any other definition takes precedence, and then the analysis is not consulted.
   defaultId =
     kind: key: account:

@@ -23,7 +23,7 @@ let
     mountPointsOf
     roleUnit
     ;
-  inherit (hotspareAnalysis) groups inventory;
+  inherit (hotspareAnalysis) exceptions groups inventory;
   inherit (lib) escapeShellArgs;
 
   idsByName =
@@ -31,6 +31,23 @@ let
     lib.mapAttrs' (key: lib.nameValuePair config.users.${kind}.${key}.name) (
       lib.filterAttrs (_: id: id != null) ids
     );
+  # The lease client compares the IDs of login accounts.
+  systemAccounts =
+    kind: id:
+    lib.mapAttrs' (_: account: lib.nameValuePair account.name account.${id}) (
+      lib.filterAttrs (_: account: !(account.isNormalUser or false)) config.users.${kind}
+    );
+  # A rootless container's files belong to its user.
+  hasGuestIds =
+    directory: services:
+    builtins.match "/var/lib/(containerd|containers|docker|incus|lx[cd]|machines|nixos-containers|rancher)(/.*)?" directory
+    != null
+    ||
+      services != [ ]
+      && lib.all (
+        unit:
+        exceptions.isContainer unit && lib.subtractLists [ "root" ] (inventory.setting "User" unit) == [ ]
+      ) services;
   copiesIn =
     trees:
     map
@@ -81,6 +98,9 @@ let
       services = lib.filter inventory.isService (lib.unique (expected.units ++ group.services));
       uids = idsByName "users" (cfg.derived.${name}.uids or { });
       gids = idsByName "groups" (cfg.derived.${name}.gids or { });
+      systemUsers = systemAccounts "users" "uid";
+      systemGroups = systemAccounts "groups" "gid";
+      guestDirectories = lib.filter (it: hasGuestIds it (groups.${name}.users.${it} or [ ])) directories;
       isRootData = directories == [ ] && lib.filter (isWithin root) expected.layout == [ root ];
     };
   specs =

@@ -105,6 +105,9 @@ in
     exclude = example [ "nginx" "/var/lib/redis-immich" ] (
       listOf types.str "Modules, units and directories that each node keeps for itself. They are neither derived from {option}`modules` nor reported in warnings. `option:NAME` accepts an option that contains the host name."
     );
+    accounts = example [ "media" ] (
+      listOf types.str "Further users and groups that own files on the volume. Like the accounts of {option}`modules`, they own the same files on every node, whichever IDs NixOS has allocated there."
+    );
     dataVersions =
       example
         {

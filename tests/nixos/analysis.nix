@@ -327,6 +327,27 @@ in
           };
     in
     expect [ "/pool/a" "/pool/b" ] ((derived config).directories ++ config.warnings);
+  "only a container's directories keep their numeric owners" =
+    let
+      config =
+        withGroup
+          {
+            modules = [
+              "notes"
+              "podman-app"
+            ];
+          }
+          {
+            virtualisation.oci-containers.containers.app = {
+              image = "app";
+              volumes = [ "/pool/a:/data" ];
+            };
+          };
+      spec = config.environment.etc."hotspare/state/default.json".source.text;
+    in
+    expect [
+      "/pool/a"
+    ] (builtins.fromJSON (builtins.unsafeDiscardStringContext spec)).guestDirectories;
   "a container can join a group that lists a target" = contains "/pool/a" (
     toString
       (derived (
@@ -365,7 +386,7 @@ in
           }
         )
       );
-  "a shared group on added state needs a fixed gid" = contains ''users.groups."media".gid'' (
+  "a shared group on added state must join" = contains ''accounts = [ "media" ];'' (
     messages (
       withGroup { state.notes = [ "/srv/media" ]; } {
         users.groups.media = { };
@@ -394,7 +415,17 @@ in
           };
         })
       );
-  "an account in the settings needs a fixed uid" = contains ''users.users."share".uid'' (
+  "a listed account gets an ID that the volume stores" =
+    let
+      config = withGroup { accounts = [ "media" ]; } { users.groups.media = { }; };
+    in
+    expect
+      [ config.users.groups.media.gid true ]
+      [ (derived config).gids.media (builtins.isInt (derived config).gids.media) ];
+  "a misspelt account is refused" = contains "names no user or group of this machine: meida" (
+    messages (withGroup { accounts = [ "meida" ]; } { users.groups.media = { }; })
+  );
+  "an account in the settings must join" = contains ''accounts = [ "share" ];'' (
     messages (withModule {
       services.notes.settings.force_user = "share";
       users.users.share.group = "notes";

@@ -401,7 +401,7 @@ in
           systemd.services."systemd-nspawn@shop".wantedBy = [ "machines.target" ];
         })
       );
-  "the account of a job that joined needs a fixed uid" = contains ''users.users."importer".uid'' (
+  "the account of a job that joined must join too" = contains ''accounts = [ "importer" ];'' (
     messages (withModule {
       users.users.importer.group = "notes";
       systemd.services.fetch = {

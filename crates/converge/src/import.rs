@@ -67,7 +67,10 @@ impl<'a> Imports<'a> {
                 continue;
             };
             let local = local.to_string_lossy();
-            spec.map_or(Ok(()), |spec| spec.check_links(&local))?;
+            if let Some(spec) = spec {
+                spec.check_links(&local)?;
+                spec.check_owners(&local)?;
+            }
             needed += usage(&local);
             ensure_free_space(root, needed).map_err(|failure| {
                 failure!(No, "cannot import {local}: {failure}; enlarge the volume")

@@ -24,6 +24,14 @@ pub fn read_ids(path: impl AsRef<Path>) -> std::io::Result<Ids> {
     Ok(text.lines().rev().filter_map(entry).collect())
 }
 
+/// Returns whether the owners in a state directory are accounts of this machine. systemd sets the owner of a dynamic
+/// user's directory by itself, and a container has its own accounts.
+#[must_use]
+pub fn has_host_ids(directory: &str, guest_directories: &[String]) -> bool {
+    !directory.starts_with("/var/lib/private/")
+        && guest_directories.iter().all(|it| it != directory)
+}
+
 /// Pairs of IDs that are exchanged, so the same translation leads to the volume and back.
 #[derive(Clone, Debug, Default)]
 pub struct Swaps(BTreeMap<u32, u32>);
@@ -60,16 +68,19 @@ impl Swaps {
 pub struct IdMap {
     pub users: Swaps,
     pub groups: Swaps,
+    guest_directories: Vec<String>,
 }
 
 impl IdMap {
     /// Returns the translation for `group` in the active generation.
     #[must_use]
     pub fn of(group: &str) -> IdMap {
-        #[derive(Deserialize)]
+        #[derive(Default, Deserialize)]
+        #[serde(default, rename_all = "camelCase")]
         struct Stored {
             uids: Ids,
             gids: Ids,
+            guest_directories: Vec<String>,
         }
 
         let swaps = |path, stored| Swaps::between(&read_ids(path).unwrap_or_default(), stored);
@@ -77,15 +88,16 @@ impl IdMap {
             Ok(stored) => IdMap {
                 users: swaps("/etc/passwd", &stored.uids),
                 groups: swaps("/etc/group", &stored.gids),
+                guest_directories: stored.guest_directories.clone(),
             },
             Err(_) => IdMap::default(),
         }
     }
 
-    /// Returns the translation for one bind mount. systemd sets the owner of a dynamic user's directory by itself.
+    /// Returns the translation for one bind mount.
     #[must_use]
     pub fn at(&self, mount_point: &str) -> IdMap {
-        if mount_point.starts_with("/var/lib/private/") {
+        if !has_host_ids(mount_point, &self.guest_directories) {
             return IdMap::default();
         }
         self.clone()
@@ -110,6 +122,7 @@ mod tests {
         let stored = ids(&[("app", 40000), ("db", 71), ("new", 50000)]);
         let map = |local| IdMap {
             users: Swaps::between(&ids(local), &stored),
+            guest_directories: vec!["/srv/container".into()],
             ..IdMap::default()
         };
 
@@ -123,5 +136,6 @@ mod tests {
              u:40001:40001:4294927294 g:0:0:4294967295"
         );
         assert_eq!(map.at("/var/lib/private/app").mount_option(), None);
+        assert_eq!(map.at("/srv/container").mount_option(), None);
     }
 }

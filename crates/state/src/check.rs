@@ -188,6 +188,10 @@ impl<'a> Check<'a> {
         {
             self.refusals.push(replaced_child(spec, directory, child));
         }
+        if self.occasion == Occasion::Switch && tree::has_data(&local, &spec.tmpfiles_copies, &[]) {
+            self.refusals
+                .extend(accounts::check_import(spec, self.host, &local)?);
+        }
         if spec.imports_from_here() && children.is_empty() {
             self.refusals
                 .extend(links::check(spec, &local, self.depth())?);

@@ -8,6 +8,9 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+/// The configured ID of each account, unless each machine allocates one.
+pub type Declared = BTreeMap<String, Option<u32>>;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Spec {
@@ -39,6 +42,10 @@ pub struct Spec {
     pub(crate) users: BTreeMap<String, Vec<String>>,
     pub(crate) uids: Ids,
     pub(crate) gids: Ids,
+    pub(crate) system_users: Declared,
+    pub(crate) system_groups: Declared,
+    /// The derived directories whose owners are the accounts of a container.
+    pub(crate) guest_directories: Vec<String>,
     /// The version of each module that has state.
     pub(crate) versions: BTreeMap<String, String>,
     /// `root` is itself a data directory, where a program such as initdb refuses a hidden file.

@@ -1,7 +1,7 @@
 //! Moves the data of a local directory to a volume.
 
 use super::context::{DataDirectory, LocalVolume};
-use super::ownership::{IdKind, ids_in_acls};
+use super::ownership::{IdKind, ids_in};
 use super::rsync::DirectoryCopy;
 use super::{accounts, comparison, disk, probe, scope, service, tree, writers};
 use hotspare_bus::jobs::Job;
@@ -154,7 +154,7 @@ pub fn accounts_in_use(local: &LocalVolume) -> Result<BTreeSet<Account>> {
 fn survey_files(dir: &str, source: bool, facts: &mut DataFacts) -> Result {
     if source {
         facts.accounts.extend(
-            ids_in_acls(dir)?
+            ids_in(dir)?
                 .into_iter()
                 .map(|(kind, id)| account_with(kind, id)),
         );

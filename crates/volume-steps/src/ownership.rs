@@ -170,12 +170,13 @@ impl IdChange {
     }
 }
 
-/// Returns the users and groups that the ACLs of `root` and of everything below it name.
-pub fn ids_in_acls(root: &str) -> Result<BTreeSet<Id>> {
+/// Returns the users and groups that own `root` or anything below it, or that their ACLs name.
+pub fn ids_in(root: &str) -> Result<BTreeSet<Id>> {
     let mut ids = BTreeSet::new();
     let mut result = Ok(());
     tree::walk(root, |relative, metadata| {
         let path = Path::new(root).join(relative);
+        ids.extend(owners(metadata));
         if !metadata.is_symlink() {
             match files::if_exists(named_ids(&path)).cannot(Exit::IoErr, "read the ACL of", &path) {
                 Ok(named) => ids.extend(named.unwrap_or_default()),
@@ -281,10 +282,16 @@ mod tests {
         assert_eq!(ids, [(70, 71), (70, 70), (70, 71)]);
         assert_eq!(program.metadata().unwrap().mode() & 0o7777, 0o2755);
         assert_eq!(attribute(&shared, ACLS[0]).unwrap(), Some(acl(71)));
-        let named = ids_in_acls(root.path().to_str().unwrap()).unwrap();
-        assert_eq!(
-            named,
-            BTreeSet::from([(IdKind::User, 70), (IdKind::Group, 71)])
-        );
+        for path in [program, volume, link] {
+            fs::remove_file(path).unwrap();
+        }
+        let used = ids_in(root.path().to_str().unwrap()).unwrap();
+        let expected = [
+            (IdKind::User, 0),
+            (IdKind::User, 70),
+            (IdKind::Group, 0),
+            (IdKind::Group, 71),
+        ];
+        assert_eq!(used, BTreeSet::from(expected));
     }
 }

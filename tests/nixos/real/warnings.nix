@@ -192,8 +192,7 @@ pkgs: {
     messages = [
       "refer to /home/alice, /srv/Family Photos, which"
       "cannot contain spaces"
-      ''users.users."share".uid''
-      ''users.groups."media".gid''
+      ''accounts = [ "media" "share" ];''
     ];
     config.users = {
       users.alice = {

@@ -9,17 +9,21 @@ from fixtures.nixos_steps import LONG_LEASE, switch_command
 from machines.nixos_store import REPO
 
 SERVICE = "{ config, lib, ... }: { imports = [ ../notes.nix ]; services.notes.enable = lib.elem config.networking.hostName %s; }"
-BEFORE = [SERVICE % '[ "alpha" ]', "{ lib, ... }: { services.hotspare.enable = lib.mkForce false; }"]
-AFTER = [SERVICE % '[ "alpha" "beta" ]', '{ services.hotspare.groups.default = { modules = [ "notes" ]; volumes.data.size = "160MiB"; }; }']
-OWNERS = "cd /var/lib/notes; stat -c '%n %U:%G %a' . hosts private program foreign"
+MEDIA = "{ users.groups.media = { }; }"
+BEFORE = [SERVICE % '[ "alpha" ]', MEDIA, "{ lib, ... }: { services.hotspare.enable = lib.mkForce false; }"]
+WITHOUT_MEDIA = [SERVICE % '[ "alpha" "beta" ]', MEDIA, '{ services.hotspare.groups.default = { modules = [ "notes" ]; volumes.data.size = "160MiB"; }; }']
+ACCOUNTS = 'services.hotspare.groups.default.accounts = [ "media" ];'
+AFTER = [*WITHOUT_MEDIA, f"{{ {ACCOUNTS} }}"]
+OWNERS = "cd /var/lib/notes; stat -c '%n %U:%G %a' . hosts private program foreign shared"
 # The entry of an ACL that lets a user read, as the kernel stores it.
 ACL = "02000000 01000600ffffffff 02000400%s 04000000ffffffff 10000400ffffffff 20000000ffffffff"
 
 keys = testbed.generate_keys()
 (testbed.store.work / "flake").mkdir()
 (testbed.store.work / "flake/notes.nix").write_text((REPO / "tests/nixos/notes.nix").read_text())
-plain, cluster, renumbered = (
-    testbed.store.build_documented_flake(keys, [LONG_LEASE, *modules]) for modules in (BEFORE, AFTER, [*AFTER, "{ users.users.notes.uid = 2001; }"])
+plain, without_media, cluster, renumbered = (
+    testbed.store.build_documented_flake(keys, [LONG_LEASE, *modules])
+    for modules in (BEFORE, WITHOUT_MEDIA, AFTER, [*AFTER, "{ users.users.notes.uid = 2001; }"])
 )
 testbed.install(plain)
 # Containers get the volume's device from nbdfuse.
@@ -49,7 +53,13 @@ with subtest("the service has run on alpha, and beta has given its numbers to an
     beta.succeed(f"PATH=$PATH:/usr/sbin; groupadd -o -g {gid} other; useradd -o -u {uid} -g other other")
     alpha.succeed("cd /var/lib/notes; install -m 600 -o notes -g notes hosts private; install -m 2750 -g notes hosts program; install -m 600 hosts foreign")
     os.setxattr(testbed.machines["alpha"].root / "var/lib/notes/foreign", "system.posix_acl_access", acl_for(alpha))
+    alpha.succeed("cd /var/lib/notes; install -m 640 -g media hosts shared")
+    t.assertNotEqual(alpha.succeed("getent group media"), beta.succeed("getent group media"))
     owners = alpha.succeed(OWNERS)
+
+with subtest("the files of a group that each machine has numbered differently are not imported as they are"):
+    t.assertIn(ACCOUNTS, alpha.fail(switch_command(without_media["alpha"])))
+    alpha.wait_for_unit("notes.service")
 
 with subtest("a rollback before the import finds the files as they were"):
     alpha.succeed(switch_command(cluster["alpha"]))
@@ -86,3 +96,8 @@ with subtest("that also holds after a power cut of both"):
 with subtest("another ID for the data on the volume is refused"):
     for node in (alpha, beta):
         t.assertIn(f"users.users.notes.uid = {int(beta.succeed('id -u notes'))};", node.fail(switch_command(renumbered[node.name])))
+
+with subtest("an account that has files on the volume cannot leave the group"):
+    primary = alpha if alpha.execute("mountpoint /var/lib/notes")[0] == 0 else beta
+    t.assertIn(ACCOUNTS, primary.fail(switch_command(without_media[primary.name])))
+    assert_serves(primary)

@@ -109,6 +109,65 @@ fn an_account_keeps_its_id_unless_the_volume_stores_another_than_the_configured_
     node.refuses("boot", &spec, "users.users.root.uid = 993;");
 }
 
+/// Returns a node on which the account `media` owns the files of the test.
+fn node_with_media() -> (Node, u32) {
+    let node = Node::new();
+    let uid = fs::metadata(node.at("old/file")).unwrap().uid();
+    node.write(
+        "host/etc/passwd",
+        &format!("media:x:{uid}:0:::\nidle:x:7:0:::\n"),
+    );
+    (node, uid)
+}
+
+#[test]
+fn the_files_of_an_account_with_an_allocated_id_are_imported_only_if_it_joins_the_group() {
+    let (node, uid) = node_with_media();
+    let declaring = |id| Spec {
+        system_users: [("idle".into(), None), ("media".into(), id)].into(),
+        ..node.spec("old")
+    };
+    let spec = declaring(None);
+    node.refuses("boot", &spec, r#"default.accounts = [ "media" ];"#);
+    node.refuses("boot", &declaring(Some(uid + 1)), "has files of media,");
+    node.accepts("boot", &declaring(Some(uid)));
+
+    let joined = Spec {
+        uids: [("media".into(), 31000)].into(),
+        ..declaring(Some(31000))
+    };
+    node.accepts("boot", &joined);
+    let of_container = Spec {
+        guest_directories: vec![node.at("old")],
+        ..spec
+    };
+    node.accepts("boot", &of_container);
+}
+
+#[test]
+fn an_account_neither_joins_nor_leaves_if_its_stored_files_would_change_their_owner() {
+    let (mut node, uid) = node_with_media();
+    node.mount("volume", VOLUME_DEVICE);
+    let joining = Spec {
+        uids: [("media".into(), 31000)].into(),
+        ..node.spec("new")
+    };
+    let leaving = Spec {
+        system_users: [("media".into(), None)].into(),
+        ..node.spec("new")
+    };
+    let active = "host/etc/hotspare/state/default.json";
+    let with_media = format!(r#"{{"uids":{{"media":{uid}}}}}"#);
+    node.accepts("boot", &joining);
+    node.write(active, &with_media);
+    node.accepts("boot", &leaving);
+
+    node.write(&format!("{}/sub/file", node.stored("new")), "data");
+    node.refuses("boot", &leaving, r#"accounts = [ "media" ];"#);
+    node.write(active, "{}");
+    node.refuses("boot", &joining, &format!(".media.uid = {uid};"));
+}
+
 #[test]
 fn an_id_is_not_given_to_a_second_account() {
     let node = Node::new();
