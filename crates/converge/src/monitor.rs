@@ -99,6 +99,8 @@ pub struct Monitor {
     /// The running step, and the digest of its configuration.
     step: Option<(Child, u64)>,
     trial: Trial,
+    /// The last epoch in which every unit of the group is known to have been started.
+    complete_term: Option<u64>,
     /// When a new group first had quorum, and when it first had a primary.
     quorate_since: Option<Instant>,
     held_since: Option<Instant>,

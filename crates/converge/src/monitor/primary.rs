@@ -5,6 +5,7 @@ use crate::decision::{Situation, Wait};
 use crate::step::Plan;
 use crate::trial::Trial;
 use crate::{Active, directories, gate, volumes};
+use hotspare_bus::Unit;
 use hotspare_bus::jobs::Job;
 use hotspare_config::parts::{PartKind, Parts, can_wait};
 use hotspare_config::{Address, BindMount, Group};
@@ -180,6 +181,10 @@ impl Monitor {
         if status.role != Role::Primary || !self.report.has_grown {
             return Ok(Outcome::Pending(None));
         }
+        if self.complete_term != Some(status.epoch) {
+            start_missed_units(running)?;
+            self.complete_term = Some(status.epoch);
+        }
         // A switch that restarts no service has not recorded their versions.
         if round.spec.is_some() && running.mounts().next().is_some() {
             Job::StartIfIdle.queue(&[&UnitNames(running).mount_check()])?;
@@ -243,6 +248,27 @@ impl Monitor {
         );
         Ok(Outcome::AwaitsNode(text))
     }
+}
+
+/// Starts what a daemon-reload has added after systemd queued the start of the group, and before the gate opened. The
+/// lease term counts that as running, although it has never had a job.
+fn start_missed_units(running: &Group) -> Result {
+    let names = UnitNames(running);
+    let time = |unit: &Unit, event| unit.value::<u64>(&format!("{event}TimestampMonotonic"));
+    let began = time(&Unit::read(&names.gate())?, "InactiveExit");
+    let mut wanted = Unit::read(&names.primary())?.list(&["Wants"]);
+    let mut editable = Parts::from_iter(running.units.iter().cloned());
+    editable.extend((0..running.addresses.len()).map(|n| names.address(n)));
+    editable.extend((0..running.probes.len()).map(|n| running.probe_unit(n)));
+    editable.extend(running.attachments().map(|(unit, ..)| unit));
+    wanted.retain(|it| editable.contains(it));
+    let is_missed = |unit: &&Unit| {
+        let last_event = time(unit, "Condition").max(time(unit, "InactiveEnter"));
+        unit.is_loaded() && unit.state() == "inactive" && !unit.has_job() && last_event < began
+    };
+    let units = Unit::read_all(&wanted)?;
+    let missed = units.iter().filter(is_missed).map(|it| it.get("Id"));
+    Job::StartIfIdle.queue(&Vec::from_iter(missed))
 }
 
 /// Returns a reachable candidate or voter that has another configuration.
