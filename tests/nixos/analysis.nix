@@ -528,7 +528,7 @@ in
       [
         (lib.hasInfix "inbox@.service.d" config.systemd.generators.hotspare-nixos-generator.text)
         (lib.hasInfix "refer to /var/lib/inbox," (messages config))
-        (lib.hasInfix ''users.users."inbox".uid'' (messages config))
+        (lib.hasInfix ''accounts = [ "inbox" ];'' (messages config))
       ];
   "a listed unit gets the line that completes it" = contains ''modules = [ "notes" ];'' (
     messages (listed { })
