@@ -280,6 +280,8 @@ impl Lease {
         }
 
         let lease_view = self.lease_view();
+        // Only a primary could bring it back in sync.
+        let has_fallen_behind = pending.granted.is_some() && !self.has_current_data(pending.to);
         let verdict = match lease_view {
             _ if now.any_past(pending.deadline) => Some(RequestOutcome::TimedOut),
             // A node other than the requested one took over.
@@ -291,7 +293,9 @@ impl Lease {
             }
             LeaseView::Free if pending.expected && !self.may_bid() => Some(RequestOutcome::Lost),
             // The lease was released, but the requested node did not take it.
-            LeaseView::Free if pending.to != self.config.me && self.is_left_free() => {
+            LeaseView::Free
+                if pending.to != self.config.me && (has_fallen_behind || self.is_left_free()) =>
+            {
                 Some(RequestOutcome::NotReady(pending.to))
             }
             LeaseView::Free

@@ -132,6 +132,23 @@ fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
 }
 
 #[test]
+fn a_node_that_leaves_learns_promptly_that_its_successor_has_fallen_behind() {
+    let mut cluster = replicated();
+    cluster.gates = false;
+    cluster.input(A, Input::Restriction(Some(Ineligible)));
+    cluster.input(A, Input::FlushRequired(true));
+    assert_eq!(cluster.ask(A, Some(B)), []);
+    cluster.input(A, Input::Flushed(true));
+    cluster.input(A, Input::InSync(NodeSet::only(A)));
+    cluster.run(3000);
+    assert!(!cluster.status(B).data.unwrap().counts);
+    cluster.stop(A, GateOutcome::Stopped);
+    cluster.run(500);
+    let answer = cluster.last_answer().map(|it| it.2);
+    assert_eq!(answer, Some(RequestOutcome::NotReady(B)));
+}
+
+#[test]
 fn switchover_outlasts_a_slow_stop() {
     for asked_on in [A, B, C] {
         let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
