@@ -16,7 +16,7 @@ use hotspare_daemon::{Priority, journal, message_id};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_node::control;
-use hotspare_node::units::{is_running, running_with_dependents};
+use hotspare_node::units::{needs_stop, running_with_dependents};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, unit_block, wait};
 use hotspare_units::membership::{self, MemberKind};
@@ -253,6 +253,12 @@ impl Step {
             users.extend(directories::users(&self.after, bind, in_effect, &additions));
             users.extend(units_of(&additions));
         }
+        // systemd fails a service whose start is interrupted, which would move the group.
+        for unit in running_with_dependents(&Vec::from_iter(users.clone())) {
+            if Unit::read(&unit)?.has_job() {
+                let _ = Job::StartIfIdle.run(&[unit]);
+            }
+        }
         // After a power failure, they must not write to a local directory that has already been copied.
         establish(name, &(&established(name) - &users))?;
 
@@ -383,7 +389,7 @@ impl Step {
             .filter(|unit| former_volumes.iter().all(|it| it.unit() != **unit))
             .filter(|unit| !unit.ends_with(".mount") && !transition.renumbered.contains(unit))
             .chain(&transition.stops)
-            .filter(|unit| is_running(unit));
+            .filter(|unit| needs_stop(unit));
         let stops = BTreeSet::from_iter(stops.map(String::as_str));
         Job::Stop.run(&Vec::from_iter(stops))?;
 

@@ -12,6 +12,11 @@ pub fn is_running(unit: &str) -> bool {
     !Unit::read(unit).is_ok_and(|unit| unit.is_stopped())
 }
 
+/// Also counts a unit whose start is queued behind others, which would begin as soon as those are stopped.
+pub fn needs_stop(unit: &str) -> bool {
+    !Unit::read(unit).is_ok_and(|unit| unit.is_stopped() && !unit.has_job())
+}
+
 /// Lists the services that run, are enabled or have an active trigger.
 pub fn loaded_services() -> Option<Vec<String>> {
     let services = unit::list("*.service").ok()?.into_iter();
@@ -55,12 +60,12 @@ pub fn running_with_dependents(units: &[String]) -> Vec<String> {
         ]);
         // A role is not a dependent, and must not be stopped or started this way.
         for unit in related.iter().filter(|unit| !unit.starts_with("cluster-")) {
-            if !all.iter().any(|known| known == unit) && is_running(unit) {
+            if !all.iter().any(|known| known == unit) && needs_stop(unit) {
                 all.push(unit.into());
             }
         }
         next += 1;
     }
-    all.retain(|unit| is_running(unit));
+    all.retain(|unit| needs_stop(unit));
     all
 }
