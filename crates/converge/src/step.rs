@@ -253,19 +253,22 @@ impl Step {
             users.extend(directories::users(&self.after, bind, in_effect, &additions));
             users.extend(units_of(&additions));
         }
-        // systemd fails a service whose start is interrupted, which would move the group.
-        for unit in running_with_dependents(&Vec::from_iter(users.clone())) {
-            if Unit::read(&unit)?.has_job() {
+        let mut affected = Vec::from_iter(users.iter().cloned());
+        if self.transition.restarts_services {
+            affected.extend(units_of(in_effect));
+        }
+
+        // systemd fails a service whose start is interrupted. Unless it is on trial, that would move the group.
+        let on_trial = deployment::on_trial(name);
+        for unit in running_with_dependents(&affected) {
+            if !on_trial.contains(&unit) && Unit::read(&unit)?.has_job() {
                 let _ = Job::StartIfIdle.run(&[unit]);
             }
         }
         // After a power failure, they must not write to a local directory that has already been copied.
         establish(name, &(&established(name) - &users))?;
 
-        if self.transition.restarts_services {
-            users.extend(units_of(in_effect));
-        }
-        let mut running = running_with_dependents(&Vec::from_iter(users));
+        let mut running = running_with_dependents(&affected);
         Job::Stop.run(&running)?;
         if self.transition.restarts_services {
             let broken = self.put_on_trial(&running)?;
