@@ -1,5 +1,7 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
+use hotspare_bus::Unit;
+use hotspare_bus::jobs::Job;
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::deployment::Deployed;
@@ -11,6 +13,7 @@ use hotspare_ui::prompt::is_interactive;
 use std::time::Duration;
 
 const SECONDS_TO_CANCEL: u64 = 10;
+const LEASE_CLIENT: &str = "hotspare-leased.service";
 
 /// The progress of the group's start on the new primary.
 #[derive(Debug)]
@@ -20,7 +23,7 @@ enum Progress {
     Failed(Failure),
 }
 
-/// Repeats a request once if the lease client has been reloaded meanwhile, which closes its connections.
+/// Repeats a request once if the lease client has been reloaded or restarted meanwhile, which closes its connections.
 fn through_reload<T>(group: &str, mut request: impl FnMut() -> Result<T>) -> Result<T> {
     let opened = || {
         std::fs::metadata(paths::LEASED)
@@ -28,10 +31,17 @@ fn through_reload<T>(group: &str, mut request: impl FnMut() -> Result<T>) -> Res
             .ok()
     };
     let before = opened();
+    let has_reopened = || {
+        // A restart takes as long as systemd needs, whereas a re-execution has no job.
+        if Unit::read(LEASE_CLIENT).is_ok_and(|it| it.has_job()) {
+            let _ = Job::StartIfIdle.run(&[LEASE_CLIENT]);
+        }
+        wait::until(Duration::from_secs(2), 50, || opened() != before)
+    };
     request().or_else(|failure| {
         let is_back = before.is_some()
             && failure.exit != Exit::NoPerm
-            && wait::until(Duration::from_secs(2), 50, || opened() != before)
+            && has_reopened()
             && wait_for_handover(group);
         if is_back { request() } else { Err(failure) }
     })
