@@ -9,6 +9,7 @@ WAIT = "sh -c 'while [ -e /run/hold-{} ]; do sleep 0.1; done'"
 FILES = {
     CONFIG[1:]: f'{NODES}group "default" {{ {GROUP}; }}\n',
     "etc/systemd/system/nginx.service.d/hold.conf": f"[Service]\nTimeoutStopSec=60\nExecStartPre={WAIT.format('start')}\nExecStop={WAIT.format('stop')}\n",
+    "etc/systemd/system/hotspare-leased.service.d/slow.conf": "[Service]\nExecStartPre=+sh -c '[ ! -e /run/slow-restart ] || sleep 3'\n",
     "etc/systemd/system/worker.service": f"[Service]\nExecStart=sleep infinity\nExecStop={WAIT.format('worker')}\n",
 }
 
@@ -85,6 +86,14 @@ with subtest("a change that the switchover interrupts is no fault"):
     expect_switchover_to(alpha, requested_on=beta)
     beta.wait_until_succeeds("hotspare status")
     beta.fail("journalctl | grep 'cannot apply the configuration'")
+
+with subtest("the command's own lease client restarts slowly during the start"):
+    beta.succeed("touch /run/hold-start")
+    begin(alpha, "switchover", "hotspare switchover")
+    alpha.wait_until_succeeds("grep 'waiting for nginx.service on beta' /run/switchover.out")
+    alpha.succeed("touch /run/slow-restart", "systemctl restart hotspare-leased", "rm /run/slow-restart")
+    beta.succeed("rm /run/hold-start")
+    expect_switchover_to(beta, requested_on=alpha)
 
 with subtest("a node's name in place of the group's gets a hint"):
     t.assertIn("hotspare switchover --to beta", alpha.fail("hotspare switchover beta 2>&1"))
