@@ -12,6 +12,8 @@ start_all()
 protected(alpha, beta)
 for node in (beta, alpha):
     node.succeed("systemctl stop cluster-primary.target cluster-standby.target")
+# The target stops before the gate does, and a start would cancel the gate's pending stop.
+alpha.wait_until_fails("systemctl is-active cluster-lease || systemctl list-jobs | grep cluster-lease")
 alpha.succeed("touch /run/wait", "systemctl start --no-block cluster-primary.target")
 alpha.wait_until_succeeds("systemctl show -P ActiveState cluster-lease | grep -x activating")
 
