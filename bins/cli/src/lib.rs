@@ -115,11 +115,7 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
             json,
             verbose,
             ..
-        } => {
-            let waited = hotspare_status::settled::wait(limit);
-            let shown = views::show_status(json, verbose)?;
-            waited.map(|()| shown)
-        }
+        } => hotspare_status::settled::wait(limit, json, verbose),
         Command::Status { json, verbose, .. } => views::show_status(json, verbose),
         Command::Switchover { group, to } => {
             switchover::warn_of_unhealthy_target(&group, to.as_deref());

@@ -27,22 +27,25 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 pub fn show_status(json: bool, verbose: bool) -> Result<Exit> {
-    let terminal = std::io::stdout().is_terminal();
-    let as_text = !json && (verbose || terminal);
     if node::config().is_none() {
+        let as_text = !json && (verbose || std::io::stdout().is_terminal());
         return show_without_configuration(json, as_text);
     }
+    show(&Snapshot::collect_with_details()?, json, verbose)
+}
 
-    let snapshot = Snapshot::collect_with_details()?;
-    let verdict = assess(&snapshot);
+pub(crate) fn show(snapshot: &Snapshot, json: bool, verbose: bool) -> Result<Exit> {
+    let terminal = std::io::stdout().is_terminal();
+    let as_text = !json && (verbose || terminal);
+    let verdict = assess(snapshot);
     // On a witness, piped output is JSON even without --json.
     if !json && !verbose && (terminal || !node::is_witness()) {
-        print(screen::render(&snapshot, &verdict, terminal));
+        print(screen::render(snapshot, &verdict, terminal));
         return Ok(verdict.grade().exit());
     }
 
     let clusters = snapshot.arbiter.as_deref().unwrap_or_default();
-    let answers = json::answers(&snapshot, &verdict);
+    let answers = json::answers(snapshot, &verdict);
     let notes = verdict.notes();
     let grade = verdict.grade();
     if as_text {
@@ -90,7 +93,7 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit> {
             say!("{warning}");
         }
     }
-    if let Some(message) = missing_lease_client(&snapshot) {
+    if let Some(message) = missing_lease_client(snapshot) {
         return Err(Failure::new(Exit::Unavailable, message));
     }
     // With --json, the grade is in the output and not in the exit status.

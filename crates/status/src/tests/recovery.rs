@@ -183,3 +183,24 @@ fn a_replica_that_a_backup_holds_is_neither_forced_nor_erased() {
     assert!(!text.contains("force --volume"), "{text}");
     assert!(!text.contains("erase and rebuild"), "{text}");
 }
+
+#[test]
+fn waiting_covers_every_reachable_synchronous_replica() {
+    let awaited = |s: &Snapshot| {
+        let result = crate::settled::ensure_replicas_are_in_sync(s);
+        result.err().map(|it| it.to_string())
+    };
+    let mut s = cluster(VOLUME);
+    local_group(&mut s).copies = names(&["alpha", "beta"]);
+    add_third_replica(&mut s);
+    assert_eq!(awaited(&s), None, "a dead node blocks nothing");
+
+    let mut third = report(&mut s, 1).clone();
+    (third.node, third.condition) = ("witness".into(), Condition::Unready);
+    group(&mut s).reports.push(third);
+    assert_eq!(assess(&s).grade(), Protection::Protected);
+    assert!(awaited(&s).unwrap().contains("on witness is not in sync"));
+
+    s.config.groups[0].volumes[0].asynchronous.nodes = names(&["witness"]);
+    assert_eq!(awaited(&s), None);
+}
