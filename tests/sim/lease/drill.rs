@@ -50,7 +50,9 @@ fn other_detection(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
-const BY_OUTCOME: [(&str, Scenario); 32] = [
+const BY_OUTCOME: [(&str, Scenario); 34] = [
+    ("ReleasesBeforeStop", Scenario::Regrouping),
+    ("SetEndsWithVolume", Scenario::VolumeRemoval),
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
     ("ExtendsBeforeGrant", Scenario::Regrouping),

@@ -6,6 +6,7 @@
 
 mod address_pair;
 mod client;
+mod edits;
 mod faults;
 mod network;
 mod operator;
@@ -35,6 +36,7 @@ pub enum Scenario {
     GroupAddedAgain,
     Regrouping,
     CandidateChange,
+    VolumeRemoval,
     QuorumDisk,
     DiskRegrouping,
     Pin,
@@ -44,7 +46,7 @@ pub enum Scenario {
 
 impl Scenario {
     /// Every scenario with its name on the command line.
-    pub const ALL: [(Scenario, &str); 16] = [
+    pub const ALL: [(Scenario, &str); 17] = [
         (Scenario::ThreeVoters, "outcomes-three"),
         (Scenario::FiveVoters, "outcomes-five"),
         (Scenario::FencePair, "outcomes-pair"),
@@ -56,6 +58,7 @@ impl Scenario {
         (Scenario::GroupAddedAgain, "outcomes-readd"),
         (Scenario::Regrouping, "outcomes-regroup"),
         (Scenario::CandidateChange, "outcomes-candidates"),
+        (Scenario::VolumeRemoval, "outcomes-volume"),
         (Scenario::QuorumDisk, "outcomes-disk"),
         (Scenario::DiskRegrouping, "outcomes-disk-regroup"),
         (Scenario::Pin, "outcomes-pin"),
@@ -65,6 +68,10 @@ impl Scenario {
 
     fn has_disk(self) -> bool {
         matches!(self, Scenario::QuorumDisk | Scenario::DiskRegrouping)
+    }
+
+    fn is_edited(self) -> bool {
+        self.has_two_groups() || matches!(self, Scenario::CandidateChange | Scenario::VolumeRemoval)
     }
 
     fn has_two_groups(self) -> bool {

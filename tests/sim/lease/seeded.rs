@@ -42,6 +42,8 @@ pub enum ModelFault {
     NoReservations,
     ReservationsForgotten,
     ExtendsBeforeGrant,
+    ReleasesBeforeStop,
+    SetEndsWithVolume,
 }
 
 thread_local! {
@@ -256,6 +258,16 @@ pub fn all() -> Vec<(Seeded, &'static str, &'static str)> {
             M::ExtendsBeforeGrant,
             "G4",
             "a running group starts an addition before a renewal covers it",
+        ),
+        model(
+            M::ReleasesBeforeStop,
+            "G3",
+            "a running group releases a resource before it has stopped",
+        ),
+        model(
+            M::SetEndsWithVolume,
+            "D5",
+            "the in-sync set is discarded with the last volume",
         ),
         model(
             M::OldGateEndsNewTerm,

@@ -38,6 +38,11 @@ impl World {
         let lease = config.timetable().lease;
         let votes = self.scenario == Scenario::FencePair;
         let is_initial = node == config.abandoned.map_or(0, |(_, to)| to) && !self.has_replica_unit;
+        let has_volume = self.machines[machine].has_volume();
+        let is_blank = self.machines[machine].is_blank;
+        let forgotten = self.machines[machine].disk.register.accepted;
+        let forgotten =
+            forgotten.filter(|_| !has_volume && is_seeded(ModelFault::SetEndsWithVolume));
         LeaseConfig {
             me: id(node),
             candidates: (0..config.candidates).map(id).collect(),
@@ -51,13 +56,14 @@ impl World {
             prepares: false,
             epoch_floor: Epoch(u64::from(config.forced.count) << 32),
             moves_per_hour: 0,
-            data: self.has_data.then_some(ReplicaState {
-                is_initial,
-                promotable: !self.has_replica_unit,
+            data: (self.has_data && has_volume).then_some(ReplicaState {
+                is_initial: is_initial && !is_blank,
+                promotable: !self.has_replica_unit && !is_blank,
             }),
             abandoned: config
                 .abandoned
-                .map(|(generation, to)| (generation, to == node)),
+                .map(|(generation, to)| (generation, to == node))
+                .or(forgotten.map(|(_, it)| (it.copies.generation, true))),
             fence: self.has_fences.then(|| FenceConfig {
                 silence: lease / if votes { 4 } else { 2 },
                 delay: lease * u32::try_from(node).expect("small") / 8,
@@ -106,8 +112,10 @@ impl World {
         let mut extension = None;
         if claimed && live.loaded != configured {
             let only_adds = live.loaded & !configured == 0;
-            if !only_adds || process.is_multiple_of(2) {
+            if process.is_multiple_of(2) {
                 lease.end_regrouped_term();
+            } else if !only_adds {
+                // A step stops them first.
             } else if is_seeded(ModelFault::ExtendsBeforeGrant) {
                 live.loaded = configured;
             } else {
@@ -124,6 +132,7 @@ impl World {
         });
         let is_idle = live.running.is_none();
         let unclaimed = live.page.filter(|_| is_idle && self.is_lock);
+        self.begin_step(index);
         self.input(index, Input::Standby(is_idle && !self.is_lock));
         if let Some(page) = unclaimed {
             self.input(
@@ -150,11 +159,12 @@ impl World {
         let awaited = client.lease.ack_set();
         let is_loaded =
             machine.live.running.is_some() || client.lease.phase() == PhaseName::HandingOver;
-        let resources = if is_loaded {
-            extension.map_or(machine.live.loaded, |(resources, _)| resources)
-        } else {
-            machine.config.resources(machine.group)
-        };
+        let resources =
+            if is_loaded && !(extension.is_none() && is_seeded(ModelFault::ReleasesBeforeStop)) {
+                extension.map_or(machine.live.loaded, |(resources, _)| resources)
+            } else {
+                machine.config.resources(machine.group)
+            };
         machine.live.awaited = awaited.or(machine.live.awaited);
         machine.live.client.as_mut().expect("it is running").wake = machine.real_time(wake);
         for command in commands {
@@ -256,6 +266,7 @@ impl World {
         let resources = self.machines[index]
             .config
             .resources(self.machines[index].group);
+        let has_volume = self.machines[index].has_volume();
         let live = &mut self.machines[index].live;
         let Some(page) = live
             .page
@@ -270,6 +281,7 @@ impl World {
         }
         live.running = Some(term);
         live.loaded = resources;
+        live.has_volume = has_volume;
         for input in [
             Input::Standby(false),
             Input::Claimed(term),
@@ -305,6 +317,9 @@ impl World {
             live.stopping = false;
             self.input(machine, Input::StopProof { incarnation, how });
             self.input(machine, Input::Standby(!self.is_lock));
+            if self.machines[machine].live.has_volume != self.machines[machine].has_volume() {
+                self.restart_client(machine);
+            }
         }
     }
 
@@ -347,23 +362,24 @@ impl World {
         else {
             return;
         };
-        if self.machines[primary]
-            .live
-            .client
-            .as_ref()
-            .is_none_or(|client| client.lease.copies().is_none())
+        if !self.machines[primary].has_volume()
+            || self.machines[primary]
+                .live
+                .client
+                .as_ref()
+                .is_none_or(|client| client.lease.copies().is_none())
         {
             return;
         }
         let is_kept = |node: &usize| {
-            *node == primary || (self.machines[*node].is_on() && Some(*node) != dropped)
+            *node == primary || (self.machines[*node].replicates() && Some(*node) != dropped)
         };
         let set: Vec<usize> = (0..self.machines[primary].config.candidates)
             .filter(is_kept)
             .collect();
         self.log(|| format!("machine {primary} wants {set:?} in sync"));
         self.stats.sets += 1;
-        set.iter().for_each(|node| self.machines[*node].resync());
+        set.iter().for_each(|node| self.sync_replica(*node));
         self.input(
             primary,
             Input::InSync(NodeSet::from_nodes(set.into_iter().map(id)).expect("few")),

@@ -2,7 +2,6 @@
 
 use super::Scenario;
 use super::faults::{Fault, RESTARTS, WITHOUT_RESTARTS};
-use super::resources::ALL_RESOURCES;
 use super::world::{Config, Event, LEASE, Machine, World};
 use hotspare_core::lease::GateOutcome;
 use hotspare_core::quorum_override::QuorumOverride;
@@ -27,9 +26,10 @@ impl World {
             Scenario::ClonedMachine => Some(World::boot_clone),
             Scenario::GroupAddedAgain => Some(World::add_group_again),
             Scenario::FiveVoters | Scenario::Lock => Some(World::replace_node),
-            Scenario::Regrouping | Scenario::DiskRegrouping | Scenario::CandidateChange => {
-                Some(World::finish_edit)
-            }
+            Scenario::Regrouping
+            | Scenario::DiskRegrouping
+            | Scenario::CandidateChange
+            | Scenario::VolumeRemoval => Some(World::finish_edit),
             Scenario::QuorumDisk => Some(World::exercise_disk),
             Scenario::Pin | Scenario::ManualPair => Some(World::exercise_pin),
             Scenario::ThreeVoters | Scenario::VoterChange | Scenario::AddressPair => None,
@@ -46,8 +46,7 @@ impl World {
                     36
                 },
         );
-        let is_edited =
-            self.scenario.has_two_groups() || self.scenario == Scenario::CandidateChange;
+        let is_edited = self.scenario.is_edited();
         self.storm(span, &faults, is_edited.then_some(Fault::ConfigChanges));
         if let Some(procedure) = procedure {
             if !is_edited {
@@ -123,28 +122,8 @@ impl World {
         }
     }
 
-    /// Draws an edit that regroups the resources, which can add or remove a group, or that adds or removes a candidate.
-    pub fn draw_edit(&mut self) -> impl Fn(&mut Config) + use<> {
-        let regrouped = self
-            .scenario
-            .has_two_groups()
-            .then(|| self.rng.below(ALL_RESOURCES + 1));
-        let candidates = 2 + self.pick(2);
-        move |config| match regrouped {
-            Some(regrouped) => config.regrouped = regrouped,
-            None => config.candidates = candidates,
-        }
-    }
-
-    /// Gives all nodes the same configuration again.
-    fn finish_edit(&mut self) {
-        let edit = self.draw_edit();
-        self.roll_out(edit);
-        self.settle();
-    }
-
     /// Applies a change of the configuration on one node after the other, in any order.
-    fn roll_out(&mut self, edit: impl Fn(&mut Config)) {
+    pub fn roll_out(&mut self, edit: impl Fn(&mut Config)) {
         let mut remaining: Vec<usize> = (0..self.nodes).collect();
         while !remaining.is_empty() {
             let next = self.pick(remaining.len());

@@ -55,12 +55,15 @@ impl World {
         let Some(primary) = active[0] else { return };
         // The primary writes all the time, and a replica misses every write that does not wait for it.
         let live = &self.machines[primary].live;
-        let Some(awaited) = live.awaited.filter(|_| live.running.is_some()) else {
+        let Some(awaited) = live
+            .awaited
+            .filter(|_| live.running.is_some() && live.has_volume)
+        else {
             return;
         };
         if awaited
             .iter()
-            .all(|node| self.machines[index(node)].is_on())
+            .all(|node| self.machines[index(node)].replicates())
         {
             for machine in self
                 .machines
@@ -76,7 +79,9 @@ impl World {
 
     pub fn check_promotion(&mut self, machine: usize, epoch: Epoch) {
         self.stats.acquisitions += 1;
-        let is_stale = self.has_data && !self.machines[machine].up_to_date;
+        let is_stale = self.has_data
+            && self.machines[machine].has_volume()
+            && !self.machines[machine].up_to_date;
         assert!(
             !is_stale,
             "no_stale_promotion: machine {machine} lacks acknowledged writes"
@@ -137,6 +142,7 @@ impl World {
             let newest = values.max_by_key(|(ballot, _)| *ballot);
             let is_eligible = |node: &usize| {
                 !self.machines[*node].dead
+                    && !self.machines[*node].is_blank
                     && newest.is_none_or(|(_, value)| value.copies.is_in_sync(id(*node)))
             };
             let Some(eligible) = (0..self.machines[0].config.candidates).find(is_eligible) else {

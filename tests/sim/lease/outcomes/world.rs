@@ -34,6 +34,8 @@ pub struct Config {
     pub candidates: usize,
     /// The resources of the second group. The first group has the others.
     pub regrouped: ResourceBits,
+    /// The volume has been removed.
+    pub lacks_volume: bool,
     pub generation: u32,
     pub change: Option<VoterChange>,
     pub forced: QuorumOverride,
@@ -100,6 +102,8 @@ pub struct Volatile {
     pub running: Option<Incarnation>,
     /// The resources with which the group was last started.
     pub loaded: ResourceBits,
+    /// The running group uses the volume.
+    pub has_volume: bool,
     pub stopping: bool,
     pub proof: Option<(Incarnation, GateOutcome)>,
     /// The replicas that writes wait for.
@@ -117,6 +121,8 @@ pub struct Machine {
     pub owners: Vec<(ResourceId, Owner)>,
     /// Its replica unit cannot be promoted.
     pub unfit: bool,
+    /// Its replica has been erased, and has not been synced since.
+    pub is_blank: bool,
     /// Its replica has every acknowledged write.
     pub up_to_date: bool,
     /// One bit for each node whose acknowledged writes the replica has missed since it was last up to date.
@@ -179,6 +185,7 @@ pub enum Event {
         step: DiskStep,
     },
     Claim(usize, Incarnation),
+    Step(usize, Incarnation),
     Stopped(usize, Incarnation, GateOutcome),
     Fence {
         by: usize,
@@ -253,9 +260,12 @@ impl World {
         let is_lock = scenario == Scenario::Lock || (scenario == Scenario::Force && rng.one_in(2));
         let groups = if scenario.has_two_groups() { 2 } else { 1 };
         let has_data =
-            !is_lock && groups == 1 && rng.one_in(2) && scenario != Scenario::AddressPair;
-        let candidates =
-            2 + usize::from((is_plain || scenario == Scenario::Regrouping) && rng.one_in(3));
+            !is_lock && groups == 1 && rng.one_in(2) && scenario != Scenario::AddressPair
+                || scenario == Scenario::VolumeRemoval;
+        let candidates = 2 + usize::from(
+            (is_plain || matches!(scenario, Scenario::Regrouping | Scenario::VolumeRemoval))
+                && rng.one_in(3),
+        );
         let regrouped = if groups == 2 {
             rng.below(ALL_RESOURCES)
         } else {
@@ -485,6 +495,7 @@ impl World {
             } => self.disk_step(node, process, step),
             Event::StartDaemons(machine) => self.start_daemons(machine),
             Event::Claim(machine, term) => self.claim(machine, term),
+            Event::Step(machine, term) => self.step(machine, term),
             Event::Stopped(machine, term, how) => self.stopped(machine, term, how),
             Event::Fence { by, process, step } => self.fence(by, process, step),
         }
