@@ -94,7 +94,9 @@ let
   # A change of another group does not restart an engine.
   engine = volume: {
     name = "hotspare-replicate@${volume.name}";
-    value = daemon true // {
+    value = lib.recursiveUpdate (daemon true) {
+      # A switch reads the drop-ins of the template before those of the instance.
+      serviceConfig.X-RestartIfChanged = true;
       # A standby replicates a removed volume until the primary has closed it.
       unitConfig.X-StopOnRemoval = false;
       restartTriggers = [
@@ -196,8 +198,7 @@ in
       };
     })
 
-    # A switch would restart the instance of a removed volume, because its template still exists. Only
-    # such instances see this setting, since a configured instance hides the template's drop-in.
+    # A switch would restart the instance of a removed volume, because its template still exists.
     (mkIf (cfg.enable && topology.usesOptions) {
       systemd.services."hotspare-replicate@".restartIfChanged = false;
     })

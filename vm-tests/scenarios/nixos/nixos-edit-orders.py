@@ -53,7 +53,14 @@ def render():
     return frozenset({text})
 
 
-orders = EditOrders(NODES, lambda *nodes: site.switch(render(), *nodes))
+def apply(*nodes):
+    # NixOS refuses to start a service without the data of its former volume, until this record has been removed.
+    for node in nodes:
+        node.succeed(f"find /var/lib/hotspare-gate -name ':var:lib:forum*' ! -name '*forum{orders.state['volume']}' -delete" if orders.state["volume"] else "true")
+    site.switch(render(), *nodes)
+
+
+orders = EditOrders(NODES, apply)
 site.install(render(), *NODES.values())
 for node in NODES.values():
     node.start()
