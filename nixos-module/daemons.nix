@@ -94,9 +94,11 @@ let
   # A change of another group does not restart an engine.
   engine = volume: {
     name = "hotspare-replicate@${volume.name}";
-    value = lib.recursiveUpdate (daemon true) {
+    value = daemon true // {
       # A switch reads the drop-ins of the template before those of the instance.
-      serviceConfig.X-RestartIfChanged = true;
+      serviceConfig = (daemon true).serviceConfig // {
+        X-RestartIfChanged = true;
+      };
       # A standby replicates a removed volume until the primary has closed it.
       unitConfig.X-StopOnRemoval = false;
       restartTriggers = [

@@ -144,6 +144,9 @@ in
       "hotspare-replicate@data.service"
     ]
   );
+  "an engine overrides that setting of its template" = expect true (
+    lib.hasInfix "X-RestartIfChanged=true" (unit "hotspare-replicate@data.service" (configWith { }))
+  );
   "a manual pair can gain a quorum disk" = expect [
     "voters \"alpha\" \"beta\" \"disk-1\" failover=\"manual\" generation=1"
     "previous-voters \"alpha\" \"beta\" stage=\"prepare\""
