@@ -54,6 +54,13 @@ fn after<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     line.split(' ').skip_while(|it| *it != key).nth(1)
 }
 
+/// Returns the name of an interface that is shown as `eth1.7@eth1`.
+fn without_parent(interface: &str) -> &str {
+    interface
+        .split_once('@')
+        .map_or(interface, |(name, _)| name)
+}
+
 /// Parses a command such as `'/bin/a' 'b c'`, which runs with `ids` such as `0:0`.
 fn command(text: &str, ids: &str) -> Vec<String> {
     let text = text.split_once("params = ").map_or(text, |(_, rest)| rest);
@@ -223,7 +230,7 @@ fn route(line: &str) -> Option<VirtualRoute> {
     for pair in settings.chunks(2) {
         match *pair {
             ["via", via] => route.via = Some(via.into()),
-            ["dev", interface] => route.interface = Some(interface.into()),
+            ["dev", interface] => route.interface = Some(without_parent(interface).into()),
             ["src", source] => route.source = Some(source.into()),
             ["metric", metric] => route.metric = Some(metric.parse().ok()?),
             ["proto" | "scope", _] | ["table", "254"] => {}
@@ -252,7 +259,7 @@ fn instance(dump: Block, name: &str, block: Block, found: &mut Keepalived) -> In
     let first_word = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
     instance.peers = block.items("Unicast Peer").map(first_word).collect();
     for line in block.items("Virtual IP") {
-        let interface = after(line, "dev").unwrap_or_default();
+        let interface = without_parent(after(line, "dev").unwrap_or_default());
         instance
             .addresses
             .push((interface.into(), first_word(line)));
@@ -296,7 +303,7 @@ fn instance(dump: Block, name: &str, block: Block, found: &mut Keepalived) -> In
         );
     }
     // keepalived also tracks the interface of its advertisements.
-    let own = block.value("Interface = ");
+    let own = without_parent(block.value("Interface = "));
     if !own.is_empty()
         && !block
             .0
@@ -378,6 +385,12 @@ mod tests {
    Fall = 4
    Script uid:gid = 0:0
 ";
+
+    #[test]
+    fn an_address_on_a_vlan_has_the_name_of_that_interface() {
+        let found = parse(&DUMP.replace("/24 dev eth1", "/24 dev eth1.7@eth1"));
+        assert_eq!(found.instances[0].addresses[0].0, "eth1.7");
+    }
 
     #[test]
     fn an_instance_has_its_addresses_checks_and_scripts() {
