@@ -195,7 +195,12 @@ impl Ring {
     pub fn collect_completions(&mut self, completions: &mut Vec<(u64, Outcome)>) {
         let mut has_room = false;
         loop {
-            let Some(done) = self.ring.completion().next() else {
+            let next = self.ring.completion().next();
+            let Some(done) = next else {
+                // The kernel keeps the completions that did not fit until the ring is entered again.
+                if self.ring.submission().cq_overflow() && self.ring.submit().is_ok() {
+                    continue;
+                }
                 break;
             };
             let (id, result) = (done.user_data(), done.result());
@@ -229,7 +234,10 @@ impl Ring {
         }
         let end = match usize::try_from(result) {
             // A transient kernel condition, not a disk error.
-            Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-result) => {
+            Err(_)
+                if [nix::libc::EAGAIN, nix::libc::EINTR, nix::libc::ECANCELED]
+                    .contains(&-result) =>
+            {
                 Outcome::Retry(job)
             }
             Err(_) => Outcome::Done(Err(io::Error::from_raw_os_error(-result))),
@@ -276,6 +284,34 @@ mod tests {
             ring.collect_completions(&mut completions);
         }
         completions
+    }
+
+    #[test]
+    fn completions_that_have_overflowed_are_collected() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(4 << 20).unwrap();
+        let backing = Backing::open(&internal_metadata(file.path())).unwrap();
+        let mut ring = Ring::new(Arc::new(backing)).unwrap();
+        let count = ring.ring.params().cq_entries() + 10;
+        for id in 0..count.into() {
+            assert!(
+                ring.enqueue(id, Job::Read(Range { at: 0, len: 4096 }))
+                    .is_none()
+            );
+        }
+        ring.submit();
+
+        let timeout = std::time::Duration::from_secs(10);
+        assert!(hotspare_os::wait::until(timeout, 1, || ring
+            .ring
+            .submission()
+            .cq_overflow()));
+        let mut all = Vec::new();
+        let is_complete = hotspare_os::wait::until(timeout, 1, || {
+            ring.collect_completions(&mut all);
+            all.len() == count as usize
+        });
+        assert!(is_complete, "{} of {count}", all.len());
     }
 
     #[test]
