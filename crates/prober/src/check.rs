@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const ENOEXEC: i32 = 8;
@@ -64,6 +65,9 @@ impl std::fmt::Display for CheckError {
     }
 }
 
+/// The last program has passed, so the output of the next run is discarded instead of filling the journal.
+static HAS_PASSED: AtomicBool = AtomicBool::new(false);
+
 /// Runs one check.
 pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), CheckError> {
     match kind {
@@ -97,7 +101,9 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), CheckError> {
             .map(drop)
             .map_err(|error| CheckError::NoAnswer(error.to_string())),
         Kind::Exec { program, arguments } => {
-            exec(program, arguments, timeout).map_err(CheckError::WrongAnswer)
+            let result = exec(program, arguments, timeout);
+            HAS_PASSED.store(result.is_ok(), Ordering::Relaxed);
+            result.map_err(CheckError::WrongAnswer)
         }
     }
 }
@@ -115,6 +121,9 @@ fn exec(program: &Path, arguments: &[String], timeout: Duration) -> Result<(), S
             .args(arguments)
             .stdin(Stdio::null())
             .process_group(0);
+        if HAS_PASSED.load(Ordering::Relaxed) {
+            command.stdout(Stdio::null()).stderr(Stdio::null());
+        }
         spawn_within(command, timeout)
     };
     let child = spawn(Command::new(program))

@@ -96,7 +96,7 @@ fn exits_with_the_reason_after_consecutive_failures() {
     let count = directory.path().join("count");
     // Succeeds twice, fails once, succeeds once, then always fails.
     let script = format!(
-        "echo >> {0}; n=$(wc -l < {0}); test $n -le 2 -o $n -eq 4",
+        "echo >> {0}; n=$(wc -l < {0}); echo run $n >&2; test $n -le 2 -o $n -eq 4",
         count.display()
     );
     let (status, text) = probe(&[
@@ -113,6 +113,8 @@ fn exits_with_the_reason_after_consecutive_failures() {
     ]);
     assert_eq!(status, 1, "{text}");
     assert!(text.contains("failed 3 times in a row"), "{text}");
+    let shown = Vec::from_iter(text.lines().filter_map(|it| it.strip_prefix("run ")));
+    assert_eq!(shown, ["1", "4", "6", "7"], "only after a failure");
     assert_eq!(
         std::fs::read_to_string(&count).unwrap().lines().count(),
         7,
