@@ -164,6 +164,10 @@ causes! {
     Escapes = 76 => Ineligible,
     /// A newer version of the service has used the data.
     OlderService = 77 => Ineligible,
+    /// An operator has stopped the group.
+    Stopped = 78 => Ineligible,
+    /// A backup has failed or is overdue. This degrades the group, but not the node.
+    Backup = 79 => Warning,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,
@@ -176,6 +180,7 @@ pub fn lease_causes(status: &Status) -> impl Iterator<Item = Cause> + use<> {
         || status.data.is_some_and(|data| !(data.fit && data.counts));
     let causes = [
         (Cause::NoQuorum, !status.quorum),
+        (Cause::Stopped, is_standby && status.is_stopped),
         (Cause::Paused, is_standby && status.paused),
         (Cause::Backoff, is_standby && status.backoff_left.is_some()),
         (Cause::Replica, is_standby && lacks_data),
@@ -281,7 +286,11 @@ impl Reason {
         !self.restricts()
             && matches!(
                 self.cause,
-                Cause::Footprint | Cause::NearMiss | Cause::Notice | Cause::TooManyFailovers
+                Cause::Footprint
+                    | Cause::Backup
+                    | Cause::NearMiss
+                    | Cause::Notice
+                    | Cause::TooManyFailovers
             )
     }
 

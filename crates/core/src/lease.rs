@@ -386,6 +386,7 @@ impl Lease {
             Input::GiveUp => self.on_give_up(),
             Input::Request(request) => self.on_request(request),
             Input::Pause(paused) => self.on_pause(paused),
+            Input::Stop(is_stopped) => self.on_stop(is_stopped),
             Input::VoterLeaving { voter, leave } => self.on_voter_leaving(voter, leave),
             Input::Pin => self.on_pin_requested(),
             Input::PinStored(is_durable) => self.on_pin_stored(is_durable),
@@ -477,7 +478,7 @@ impl Lease {
                 pause,
                 sent,
             } => {
-                if pause.version > self.pause.version {
+                if (pause.version, pause.is_stopped) > (self.pause.version, self.pause.is_stopped) {
                     self.set_pause(pause);
                 }
                 if self.note_peer(from, ready, holding, sent)
@@ -507,12 +508,34 @@ impl Lease {
             self.set_pause(Pause {
                 version,
                 on: paused,
+                ..self.pause
+            });
+            self.next_hello = self.now;
+        }
+    }
+
+    /// Stops the group or lets it start. The version keeps its parity, which stands for the pause.
+    fn on_stop(&mut self, is_stopped: bool) {
+        if is_stopped != self.pause.is_stopped {
+            let version = (self.pause.version + 2).max(self.first_pause_version(self.pause.on));
+            self.set_pause(Pause {
+                version,
+                is_stopped,
+                ..self.pause
             });
             self.next_hello = self.now;
         }
     }
 
     fn set_pause(&mut self, pause: Pause) {
+        if pause.is_stopped != self.pause.is_stopped {
+            self.journal(Event::Stopped(pause.is_stopped));
+            self.backoff = None;
+            self.next_hello = self.now;
+            // The last primary may then start the group during a pause (H12).
+            let is_own = |it: &LeaseRecord| it.holder == self.config.me && !pause.is_stopped;
+            self.interrupted = self.newest_accepted().filter(is_own).map(|it| it.epoch);
+        }
         let changed = pause.on != self.pause.on;
         self.pause = pause;
         self.out.push(Command::PersistPause(pause));

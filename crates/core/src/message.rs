@@ -191,12 +191,14 @@ impl SendTime {
     }
 }
 
-/// Whether automatic failover is paused for the group. Candidates gossip it, and the highest version wins.
+/// Whether the group is paused or stopped. Candidates gossip it, and the highest version wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pause {
     /// Increases with every change.
     pub version: u64,
     pub on: bool,
+    /// An operator has stopped the group, so no node may run it.
+    pub is_stopped: bool,
 }
 
 /// A holder's request that all proposals include its voter, or the end of that request (P3). The highest one wins.

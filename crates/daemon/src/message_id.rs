@@ -3,7 +3,7 @@
 //! Generate new IDs with `systemd-id128 new`. Never change or reuse one.
 
 /// Ids and their names, for the test that compares them with the catalog.
-pub const ALL: [(&str, &str); 75] = [
+pub const ALL: [(&str, &str); 77] = [
     ("BID_STARTED", BID_STARTED),
     ("BID_LOST", BID_LOST),
     ("HOLDER_NOT_RENEWING", HOLDER_NOT_RENEWING),
@@ -25,6 +25,8 @@ pub const ALL: [(&str, &str); 75] = [
     ("FAILED_WHILE_PAUSED", FAILED_WHILE_PAUSED),
     ("PAUSED", PAUSED),
     ("RESUMED", RESUMED),
+    ("GROUP_STOPPED", GROUP_STOPPED),
+    ("GROUP_STARTED", GROUP_STARTED),
     ("UPLINK_LOST", UPLINK_LOST),
     ("UPLINK_BACK", UPLINK_BACK),
     ("HEALTH_PROBLEM", HEALTH_PROBLEM),
@@ -101,6 +103,8 @@ pub const FAILOVER_LIMIT: &str = "47d32fcd0e25488f8f8fa2f2745610a2";
 pub const NO_ELIGIBLE_CANDIDATE: &str = "c5d31d8b7a6c4cf39eff514a7cc2b6ff";
 pub const FAILED_WHILE_PAUSED: &str = "0f3152e0543b47728e73516a56beda0b";
 pub const PAUSED: &str = "31f5a070a5b16fd0d50776561792cf7c";
+pub const GROUP_STOPPED: &str = "6d1c0a4e9b7f4c52a3e8d05f71b2c946";
+pub const GROUP_STARTED: &str = "e27b93f0c54a4d18b6a1f8d30c7e5a29";
 pub const RESUMED: &str = "8ae55f8662b1eb4e7da97411a957007c";
 pub const UPLINK_LOST: &str = "d6e91f0b23044ff1bd70d47472bade07";
 pub const UPLINK_BACK: &str = "2c95f0ccfb7f46b1857b297f8cc32b89";

@@ -209,7 +209,7 @@ pub(crate) fn write_body(w: &mut Writer, appendix: &mut Writer, body: &FrameBody
     let (kind, ()) = match body {
         FrameBody::ToVoter(it) => (kind::TAGGED, to_voter(w, it)),
         FrameBody::FromVoter(it) => (kind::TAGGED, from_voter(w, it)),
-        FrameBody::Peer(it) => (kind::TAGGED, peer(w, it)),
+        FrameBody::Peer(it) => (kind::TAGGED, peer(w, appendix, it)),
         FrameBody::PeerVoter(it) => (kind::TAGGED, peer_voter(w, it)),
         FrameBody::Start(it) => (kind::TAGGED, start::write(w, it)),
         FrameBody::Leave(it) => (kind::TAGGED, w.0.extend([80, leave_byte(*it)])),
@@ -243,7 +243,7 @@ pub(crate) fn read_body(kind: u8, r: &mut Reader, appendix: &[u8]) -> Result<Fra
         kind::TAGGED => match r.u8()? {
             tag @ 1..=5 => FrameBody::ToVoter(read_to_voter(r, tag)?),
             tag @ 16..=21 => FrameBody::FromVoter(read_from_voter(r, tag)?),
-            tag @ 32..=36 => FrameBody::Peer(read_peer(r, tag)?),
+            tag @ 32..=36 => FrameBody::Peer(read_peer(r, appendix, tag)?),
             48 => FrameBody::PeerVoter(VoterMessage::Recall {
                 round: r.u64()?,
                 boot: r.u64()?,
@@ -480,7 +480,7 @@ fn read_recalled(r: &mut Reader) -> Result<VoterMessage, Malformed> {
     })
 }
 
-fn peer(w: &mut Writer, message: &PeerMessage) {
+fn peer(w: &mut Writer, appendix: &mut Writer, message: &PeerMessage) {
     match *message {
         PeerMessage::Hello {
             ready,
@@ -497,6 +497,7 @@ fn peer(w: &mut Writer, message: &PeerMessage) {
             w.u8(u8::from(pause.on));
             w.u64(sent.boot);
             w.u64(sent.at);
+            appendix.0.extend(pause.is_stopped.then_some(1));
         }
         PeerMessage::Ask { request, to } => {
             w.u8(33);
@@ -527,7 +528,7 @@ fn peer(w: &mut Writer, message: &PeerMessage) {
     }
 }
 
-fn read_peer(r: &mut Reader, tag: u8) -> Result<PeerMessage, Malformed> {
+fn read_peer(r: &mut Reader, appendix: &[u8], tag: u8) -> Result<PeerMessage, Malformed> {
     Ok(match tag {
         32 => {
             let (ready, holding) = (r.option(Reader::incarnation)?, r.option(Reader::epoch)?);
@@ -535,6 +536,7 @@ fn read_peer(r: &mut Reader, tag: u8) -> Result<PeerMessage, Malformed> {
             let pause = Pause {
                 version: r.u64()?,
                 on: r.bool()?,
+                is_stopped: appendix.first() == Some(&1),
             };
             PeerMessage::Hello {
                 ready,

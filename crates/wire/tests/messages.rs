@@ -253,7 +253,11 @@ fn messages_between_lease_clients() {
         ready: on.then(|| incarnation_id(1)),
         holding: on.then_some(Epoch(5)),
         yielding: on.then_some(NodeId(6)),
-        pause: Pause { version: 7, on },
+        pause: Pause {
+            version: 7,
+            on,
+            is_stopped: false,
+        },
         sent: SendTime { boot: 8, at: 9 },
     };
     let answer = |verdict| {

@@ -98,6 +98,8 @@ pub enum Event {
     },
     Paused,
     Resumed,
+    /// An operator has stopped the group, or has ended that.
+    Stopped(bool),
     /// This node can no longer reach its clients.
     UplinkLost,
     UplinkBack,
@@ -125,6 +127,8 @@ pub enum StopReason {
     Asked { to: NodeId },
     /// The role was stopped here (an operator, a shutdown, another unit).
     Stopped,
+    /// An operator has stopped the group on all nodes.
+    GroupStopped,
     /// The gate died.
     GateDied,
     /// The lease expired at the gate.

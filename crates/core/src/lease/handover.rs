@@ -75,6 +75,19 @@ impl Lease {
         }
     }
 
+    /// Ends the term of a group that an operator has stopped.
+    pub(super) fn consider_stop(&mut self) {
+        let runs =
+            matches!(&self.phase, Phase::Held(held) if held.claimed && held.ending.is_none());
+        if runs && self.pause.is_stopped && self.config.automatic && !self.is_suspended() {
+            self.begin_ending(PendingStop {
+                why: StopReason::GroupStopped,
+                successor: None,
+                asked_by: None,
+            });
+        }
+    }
+
     /// The gate has proven that nothing of `incarnation` runs here (docs/internals/design.md, "No release without
     /// proof").
     pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: GateOutcome) {
@@ -135,6 +148,7 @@ impl Lease {
                 None => self.pause.on && self.is_reachable(*node),
             };
         let successor = named.filter(true_still).or_else(|| self.best_peer());
+        let successor = successor.filter(|_| !self.pause.is_stopped);
 
         match (&ending, how) {
             _ if !self.config.automatic => {}

@@ -382,6 +382,7 @@ impl Lease {
         }
 
         self.consider_renewal();
+        self.consider_stop();
         self.yield_again();
         self.consider_refresh();
         self.consider_failback();

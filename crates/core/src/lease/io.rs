@@ -50,6 +50,8 @@ pub enum Input {
     Request(Request),
     /// Pause or resume automatic failover.
     Pause(bool),
+    /// Stop the group on all nodes, or let it start again.
+    Stop(bool),
     /// Pause, and pin the primary until that pause ends (P3).
     Pin,
     /// The write of [`Command::PersistPin`] has ended, and is durable or not.

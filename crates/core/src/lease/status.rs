@@ -43,6 +43,7 @@ pub struct Status {
     pub expects: bool,
     pub uplink: bool,
     pub paused: bool,
+    pub is_stopped: bool,
     /// The hourly limit on automatic moves is reached.
     pub too_many_moves: bool,
     pub backoff_left: Option<Duration>,
@@ -173,6 +174,7 @@ impl Lease {
             expects: self.expects(),
             uplink: self.uplink,
             paused: self.pause.on,
+            is_stopped: self.pause.is_stopped,
             too_many_moves: self.moved_too_often(),
             backoff_left: self
                 .backoff_end()

@@ -14,9 +14,11 @@ impl Lease {
         !self.uplink || self.restriction >= Some(EligibilityImpact::LastResort)
     }
 
-    /// Returns whether this node's data and checks allow it to become primary at all.
+    /// Returns whether the operator and this node's data and checks allow it to become primary at all.
     pub(super) fn is_promotable(&self) -> bool {
-        self.is_in_sync() && self.restriction != Some(EligibilityImpact::Ineligible)
+        !self.pause.is_stopped
+            && self.is_in_sync()
+            && self.restriction != Some(EligibilityImpact::Ineligible)
     }
 
     /// Returns whether this node leaves a failover to an eligible peer.

@@ -119,7 +119,11 @@ fn body() -> impl Strategy<Value = FrameBody> {
             sent()
         )
             .prop_map(|(ready, epoch, version, on, sent)| {
-                let pause = Pause { version, on };
+                let pause = Pause {
+                    version,
+                    on,
+                    is_stopped: version % 3 == 0,
+                };
                 let yielding = epoch.map(|epoch| NodeId(epoch ^ version));
                 FrameBody::Peer(PeerMessage::Hello {
                     ready,

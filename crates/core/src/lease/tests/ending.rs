@@ -185,6 +185,31 @@ fn a_working_primary_does_not_move_to_a_node_that_has_missed_a_hello() {
 }
 
 #[test]
+fn a_stopped_group_runs_nowhere_until_it_is_started() {
+    let mut cluster = VirtualCluster::led_by_a();
+    cluster.input(B, Input::Stop(true));
+    cluster.run(10_000);
+    assert_eq!(cluster.primary_node(), None);
+    assert!(cluster.reported(A).contains(&Event::Stopped(true)));
+
+    for input in [Input::Pause(true), Input::Pause(false)] {
+        cluster.input(A, input);
+        cluster.run(10_000);
+        assert_eq!(cluster.primary_node(), None);
+    }
+    assert_eq!(cluster.ask(B, None), [RequestOutcome::NotReady(B)]);
+
+    cluster.input(B, Input::Pause(true));
+    cluster.input(B, Input::Stop(false));
+    cluster.run(10_000);
+    assert_eq!(
+        cluster.primary_node(),
+        Some(A),
+        "the last primary needs no resume"
+    );
+}
+
+#[test]
 fn pause_propagates_and_prevents_failover() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(B, Input::Pause(true));
@@ -193,6 +218,7 @@ fn pause_propagates_and_prevents_failover() {
     let kept = Command::PersistPause(Pause {
         version: 1,
         on: true,
+        is_stopped: false,
     });
     assert!([A, B].iter().all(|node| {
         cluster
@@ -207,6 +233,7 @@ fn pause_propagates_and_prevents_failover() {
         pause: Pause {
             version: 1,
             on: false,
+            is_stopped: false,
         },
         sent: Default::default(),
     };

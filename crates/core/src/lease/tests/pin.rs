@@ -261,6 +261,7 @@ fn p5_an_isolated_restart_resumes_the_pin_only_with_the_same_nodes() {
             .with_pause(Pause {
                 version: 1,
                 on: true,
+                is_stopped: false,
             })
             .with_pin(last_record(&cluster, A).unwrap(), false)
             .readopt(cluster.published(A).unwrap(), false);

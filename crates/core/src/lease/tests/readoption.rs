@@ -110,6 +110,7 @@ fn a_regrouped_term_ends_and_the_group_starts_again_even_during_a_pause() {
     let lease = Lease::new(config(A, &[A]), cluster.now, A.0, 99).with_pause(Pause {
         version: 1,
         on: true,
+        is_stopped: false,
     });
     let mut lease = lease.resume(
         Some(before),

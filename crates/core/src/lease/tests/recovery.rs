@@ -145,6 +145,7 @@ fn a_pause_for_a_quorum_override_ends_only_with_a_later_resume() {
     let outdated = Pause {
         version: 1,
         on: true,
+        is_stopped: false,
     };
     let mut cluster = both_in_sync();
     restart(&mut cluster, A, outdated);
@@ -154,6 +155,7 @@ fn a_pause_for_a_quorum_override_ends_only_with_a_later_resume() {
         Pause {
             version: 2,
             on: false,
+            is_stopped: false,
         },
     );
     cluster.input(A, Input::Standby(true));
