@@ -7,14 +7,17 @@
  * The output of `hotspare status --json`.
  * @typedef {{ node: string, condition: string?, display: string?, out?: boolean, votes: string }} NodeRow
  * @typedef {{ from: string, to: string, at: string, out_ms: number }} Takeover
- * @typedef {{ group: string, grade: "protected"|"unprotected"|"down", word: string, what: string, why: string[], next: string?,
+ * @typedef {{ group: string, grade: "protected"|"unprotected"|"down", label: string, headline: string, reasons: string[], action: string?,
  *             nodes: NodeRow[], moved: Takeover? }} Assessment
  * @typedef {{ node: string, state: string, lag_bytes: number?, clone_percent: number? }} Replica
  * @typedef {{ name: string, epoch: number, units?: string[], addresses?: string[], replicas?: Replica[] }} Group
- * @typedef {{ cluster: string, node: string, paused?: boolean, groups: Group[], answers?: Assessment[], notes?: string[], grade?: string }} Status
+ * @typedef {{ name: string, group: string, size_bytes: number?, used_bytes: number?, replicas: { node: string, in_sync: boolean? }[],
+ *             last_backup: number?, last_backup_node: string? }} Volume
+ * @typedef {{ cluster: string, node: string, paused: boolean, groups: Group[], answers: Assessment[], notes: string[], grade: string,
+ *             volumes: Volume[], arbiter: { cluster: string }[] }} Status
  * The output of `hotspare timeline --json`.
  * @typedef {{ from: string, to: string, began_ms: number, granted_ms: number, out_ms: number?, away: string[], estimated?: boolean,
- *             moments: { ms: number, node: string, what: string }[] }} Timeline
+ *             events: { ms: number, node: string, what: string }[] }} Timeline
  */
 
 const FILE = "/etc/hotspare/cluster.kdl";
@@ -87,15 +90,15 @@ async function refresh() {
     const why = "hotspare status has not returned. Check the status on another node.";
     const overdue = setTimeout(() => showTrouble("The state of the cluster is unknown", why), STATUS_TIMEOUT);
     const { text, error } = await run(["hotspare", "status", "--json"]);
-    const output = parse(text);
-    /** @type {Status[]} */
-    const clusters = Array.isArray(output) ? output : output ? [output] : [];
-    latest = clusters.find(cluster => cluster.answers) ?? null;
+    /** @type {Status?} */
+    const status = parse(text);
+    const isOwnCluster = status?.groups.length || status?.answers.length || status?.notes.length || await cockpit.file(FILE).read().catch(() => null);
+    latest = isOwnCluster ? status : null;
     if (latest) {
         find("#trouble").hidden = true;
-        show(latest, Array.isArray(output));
+        show(latest, !latest.groups.length);
     } else {
-        await showError(error, clusters);
+        await showError(error, status?.arbiter ?? []);
     }
     clearTimeout(overdue);
     clearTimeout(timer);
@@ -103,7 +106,7 @@ async function refresh() {
 }
 
 /** Explains why no status is available. */
-async function showError(/** @type {any} */ error, /** @type {Status[]} */ clusters) {
+async function showError(/** @type {any} */ error, /** @type {{ cluster: string }[]} */ clusters) {
     let title = "hotspare is not responding on this machine";
     let why = error?.message || "The output of hotspare status could not be parsed.";
     if (error?.problem === "not-found") {
@@ -161,6 +164,13 @@ function describeReplica(/** @type {Replica} */ { state, clone_percent, lag_byte
     return state.replace("-", " ") + progress + (lag_bytes === null ? "" : `, lag ${Math.ceil(lag_bytes / 1024)} KiB`);
 }
 
+function volumeRow(/** @type {Volume} */ volume) {
+    const size = (/** @type {number?} */ bytes) => bytes === null ? "-" : `${(bytes / 2 ** 30).toFixed(2)} GiB`;
+    const replicas = volume.replicas.map(({ node, in_sync }) => in_sync ? node : `${node} (${in_sync === null ? "unknown" : "not in sync"})`);
+    const backup = volume.last_backup === null ? "-" : `${new Date(volume.last_backup * 1000).toLocaleString()} on ${volume.last_backup_node}`;
+    return row(volume.name, size(volume.size_bytes), size(volume.used_bytes), replicas.join(", "), backup);
+}
+
 /** The card of each group. Cards are reused between updates. @type {Map<string, HTMLElement>} */
 const cards = new Map();
 
@@ -175,11 +185,11 @@ function card(/** @type {Status} */ now, /** @type {Assessment} */ assessment, /
     }
     box.dataset.grade = assessment.grade;
     write(find("h2", box), name);
-    write(find(".word", box), assessment.word);
-    write(find(".what", box), assessment.what);
-    fill(find(".why", box), assessment.why.map(why => make("li", why)));
-    find(".next", box).hidden = !assessment.next;
-    write(find(".next span", box), assessment.next ?? "");
+    write(find(".word", box), assessment.label);
+    write(find(".what", box), assessment.headline);
+    fill(find(".why", box), assessment.reasons.map(why => make("li", why)));
+    find(".next", box).hidden = !assessment.action;
+    write(find(".next span", box), assessment.action ?? "");
     const group = now.groups.find(group => group.name === name);
     fill(find("tbody", box), assessment.nodes.map(machine => {
         const name = machine.node + (machine.node === now.node ? " (this node)" : "");
@@ -187,6 +197,9 @@ function card(/** @type {Status} */ now, /** @type {Assessment} */ assessment, /
         const role = (machine.display ?? "witness") + (replica ? ` (${describeReplica(replica)})` : "");
         return row(name, role, machine.votes === "silent" ? "unreachable" : machine.votes);
     }));
+    const volumes = now.volumes.filter(volume => volume.group === name);
+    find(".volumes", box).hidden = !volumes.length;
+    fill(find(".volumes tbody", box), volumes.map(volumeRow));
     const runs = [...group?.units ?? [], ...group?.addresses ?? []];
     write(find(".runs", box), runs.length ? `Resources: ${runs.join(", ")}` : "");
     find(".buttons", box).hidden = arbiterOnly;
@@ -229,8 +242,8 @@ function withReportedOutage(/** @type {Timeline} */ timeline, /** @type {Takeove
     if (timeline.granted_ms && !timeline.estimated) return timeline;
     const more = moved.out_ms - timeline.out_ms;
     const later = (/** @type {number} */ ms) => Math.max(0, ms + more);
-    const moments = timeline.moments.map((moment, n) => n ? { ...moment, ms: later(moment.ms) } : { ...moment, what: "last seen" });
-    return { ...timeline, moments, began_ms: timeline.began_ms - more, granted_ms: later(timeline.granted_ms), out_ms: moved.out_ms };
+    const events = timeline.events.map((moment, n) => n ? { ...moment, ms: later(moment.ms) } : { ...moment, what: "last seen" });
+    return { ...timeline, events, began_ms: timeline.began_ms - more, granted_ms: later(timeline.granted_ms), out_ms: moved.out_ms };
 }
 
 function showTimeline(/** @type {Element} */ box, /** @type {Timeline?} */ timeline) {
@@ -242,7 +255,7 @@ function showTimeline(/** @type {Element} */ box, /** @type {Timeline?} */ timel
     write(find(".sum", box), `${new Date(timeline.began_ms).toLocaleString()}: ${timeline.from || "(none)"} → ${timeline.to}, ${took}.${away}`);
     const place = find(".picture", box);
     place.replaceChildren(drawChart(timeline, Math.max(280, place.clientWidth)));
-    fill(find("details tbody", box), timeline.moments.map(moment => row(String(moment.ms), moment.node, moment.what)));
+    fill(find("details tbody", box), timeline.events.map(moment => row(String(moment.ms), moment.node, moment.what)));
 }
 
 const span = (/** @type {number} */ ms) => ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`;
@@ -257,8 +270,8 @@ function shape(/** @type {string} */ tag, /** @type {Record<string, string|numbe
 
 /** Draws one lane per node, with bars for the group's state and a dot for each event. */
 function drawChart(/** @type {Timeline} */ timeline, /** @type {number} */ width) {
-    const lanes = [...new Set([timeline.from, timeline.to, ...timeline.moments.map(moment => moment.node)])].filter(name => name);
-    const last = Math.max(1, ...timeline.moments.map(moment => moment.ms));
+    const lanes = [...new Set([timeline.from, timeline.to, ...timeline.events.map(moment => moment.node)])].filter(name => name);
+    const last = Math.max(1, ...timeline.events.map(moment => moment.ms));
     const up = timeline.out_ms ?? last;
     const left = Math.min(140, 16 + 8 * Math.max(...lanes.map(name => name.length)));
     const x = (/** @type {number} */ ms) => left + (ms / last + 0.12) / 1.24 * (width - left);
@@ -273,7 +286,7 @@ function drawChart(/** @type {Timeline} */ timeline, /** @type {number} */ width
         if (name === timeline.to) bar("starts-here", x(timeline.granted_ms), x(up));
         if (name === timeline.to && timeline.out_ms !== null) bar("runs-here", x(up), width);
         image.append(shape("text", { x: 0, y: y + 15 }, name));
-        for (const moment of timeline.moments.filter(moment => moment.node === name)) {
+        for (const moment of timeline.events.filter(moment => moment.node === name)) {
             const dot = shape("circle", { cx: x(moment.ms), cy: y + 10, r: 4 });
             dot.append(shape("title", {}, `${moment.ms} ms: ${moment.what}`));
             image.append(dot);

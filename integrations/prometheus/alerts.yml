@@ -53,3 +53,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A link to node {{ $labels.node }} of cluster {{ $labels.cluster }} is down"
+      - alert: HotspareVolumeAlmostFull
+        expr: max by (cluster, volume) (hotspare_volume_used_bytes / hotspare_volume_size_bytes) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Volume {{ $labels.volume }} of cluster {{ $labels.cluster }} is almost full"
+          description: "Free some space, or grow it with `hotspare volume grow`."
+      - alert: HotspareBackupOverdue
+        expr: >-
+          time() - max by (cluster, volume) (hotspare_volume_last_backup_timestamp_seconds)
+          > 2 * max by (cluster, volume) (hotspare_volume_backup_interval_seconds)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup of volume {{ $labels.volume }} of cluster {{ $labels.cluster }} is overdue"
+          description: "Run `hotspare volume list` and `hotspare status` on a candidate."

@@ -22,8 +22,8 @@ class Element {
     }
 }
 
-const answers = [{ group: "default", grade: "protected", word: "OK", what: "", why: [], nodes: [] }];
-const status = JSON.stringify({ cluster: "shop", node: "alpha", groups: [], answers });
+const answers = [{ group: "default", grade: "protected", label: "OK", headline: "", reasons: [], nodes: [] }];
+const status = JSON.stringify({ cluster: "shop", node: "alpha", groups: [], answers, volumes: [] });
 const document = Object.assign(new Element(), { documentElement: new Element(), createElement: () => new Element() });
 const timers = new Set();
 /** Completes the command that the page started last. */

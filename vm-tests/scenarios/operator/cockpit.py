@@ -102,6 +102,14 @@ with subtest("a switchover by the button, and the picture of it"):
     t.assertEqual(web.run("return [document.images.length, document.title, top.document.title.includes('666')]"), [0, "High availability", False])
     shot("protected")
 
+with subtest("a volume is listed with its replicas and its last backup"):
+    for node in (alpha, beta):
+        install(node, made, "hotspare-volumes_*.deb")
+    volume = 'volume raw { backing "/var/lib/raw.img"; create size="32MiB"; frontend socket; backup "/var/backups/raw"; }'
+    alpha.succeed(f"sed -i 's|^    unit .*|&\\n    {volume}|' /etc/hotspare/cluster.kdl; hotspare push --yes", timeout=120)
+    web.wait(r"/raw\s+0.03 GiB\s+-\s+alpha, beta\s+.+ on (alpha|beta)/.test(document.querySelector('.volumes').innerText)", timeout=90)
+    says("default runs on beta, and alpha can take over")
+
 with subtest("nothing moves by itself, until he says so"):
     press("#pause")
     close()
