@@ -131,6 +131,7 @@ let
           lag-bytes = options.asynchronous.lagBytes;
         }
       )
+      ++ ifSet options.backup (it: leaf "backup" [ it.directory ] { inherit (it) every at keep; })
       ++ ifSet options.abandon abandon
       ++ ifSet options.luks.keyFile (key-file: leaf "luks" [ ] { inherit key-file; })
       ++ ifSet options.lvm (lvm: node "lvm" [ lvm.volumeGroup ] { } (map mount lvm.mounts))

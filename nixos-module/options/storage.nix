@@ -43,6 +43,15 @@ let
     mounts = listOf (types.submodule logicalVolume) "Logical volumes to mount on the primary.";
   };
 
+  backup.options = {
+    directory = example "/var/backups/hotspare" (
+      required types.str "Directory for the images, on every candidate and outside the groups' mounts."
+    );
+    every = defaultsTo "1d" duration "Time between two backups.";
+    at = defaultsTo "03:00" types.str "Local time of day with which the intervals are aligned.";
+    keep = defaultsTo 7 types.ints.positive "Number of images that remain in the directory.";
+  };
+
   abandon.options = {
     generation = required types.str "Data generation to abandon, as written by hotspare.";
     for = required hostName "Node whose outdated replica becomes authoritative.";
@@ -106,6 +115,7 @@ in
       );
     };
     abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. The cluster keeps its own record of that, so you can remove this option.";
+    backup = optional (types.submodule backup) "Regular backups. One node makes each of them, which is a standby if one is in sync.";
     mount = mountOption;
     luks.keyFile = optional types.str "Key file that encrypts the volume with LUKS. It needs at least 32 random bytes, must be identical on all candidates, and must be outside the Nix store.";
     lvm = optional (types.submodule lvm) "LVM volume group on the volume, as an alternative to {option}`mount`.";

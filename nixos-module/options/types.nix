@@ -23,7 +23,7 @@ in
   required = type: description: mkOption { inherit type description; };
   example = example: option: option // { inherit example; };
 
-  duration = types.strMatching "([0-9]+([.][0-9]+)? ?(ms|s|min|h) ?)+" // {
+  duration = types.strMatching "([0-9]+([.][0-9]+)? ?(ms|s|min|h|d) ?)+" // {
     description = "duration such as \"500ms\", \"1.5s\" or \"2min\"";
   };
   hostName = types.strMatching "[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}";

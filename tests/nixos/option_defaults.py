@@ -21,7 +21,7 @@ def minimal_options() -> dict[str, Any]:
                 "services": ["web.service"],
                 "addresses": [{"address": "192.0.2.77/24", "interface": "eth1", "attach": {"command": ["/bin/attach"]}}],
                 "attach": {"command": ["/bin/attach"]},
-                "volumes": {"data": {"backing": "/dev/vdb", "asynchronous": {"nodes": ["beta"]}}},
+                "volumes": {"data": {"backing": "/dev/vdb", "asynchronous": {"nodes": ["beta"]}, "backup": {"directory": "/var/backups/a"}}},
                 **{kind: [{"tcp": "192.0.2.254:80"}] for kind in ("probes", "uplinks", "checks")},
             },
             "db": {"candidates": ["alpha", "beta"], "services": ["app.service"], "replica": {"service": "postgresql.service", "adapter": "postgresql"}},

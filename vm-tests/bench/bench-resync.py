@@ -18,7 +18,7 @@ def copy() -> dict:
 
 
 def wait_equal() -> None:
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 1'", timeout=300)
+    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '[.copies[] | select(.up_to_date and .in_sync)] | length == 1'", timeout=300)
 
 
 def resync() -> None:

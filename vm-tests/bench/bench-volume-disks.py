@@ -15,7 +15,7 @@ KIND = os.environ.get("DISK", "cloud")
 SIZE = int(os.environ.get("GIB", "6")) << 30
 SLOWER = int(os.environ.get("SLOWER", "1"))
 LIMITS = {"cloud": (125 << 20, 3000), "low-iops": (150 << 20, 150), "sd-card": (20 << 20, 300)}  # bytes and operations a second
-IN_SYNC = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 1'"
+IN_SYNC = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.up_to_date and .in_sync)] | length == 1'"
 FUSE_CONTROL = "/sys/fs/fuse/connections"
 ROUNDS = int(os.environ.get("SAMPLES") or "3")
 COMMIT = "--rw=write --bs=8k --iodepth=1 --fsync=1"

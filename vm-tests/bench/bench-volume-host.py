@@ -10,7 +10,7 @@ import fio
 from comparison import compare
 
 SIZE = 256 << 20
-EQUAL = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 1'"
+EQUAL = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.up_to_date and .in_sync)] | length == 1'"
 HOME = alpha.root.parent.parent / "bench"
 HOME.mkdir()
 started: list[subprocess.Popen] = []
@@ -67,7 +67,7 @@ def pause(node, how: str, size: int) -> str:
     """The longest of many writes while the engine of `node` is replaced: nobody gets an error."""
     # Let the extents of earlier jobs cool, so that a crash leaves only `size` bytes to compare.
     for replica in (alpha, beta):
-        replica.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.after_a_crash == 0'", timeout=60)
+        replica.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.dirty_bytes == 0'", timeout=60)
     command = fio.command(f"--ioengine=nbd --uri='nbd+unix:///?socket={sockets['volume']}' --size={size}", fio.JOBS["4 KiB random write, depth 32"], 3)
     load = subprocess.Popen(["sh", "-c", command], stdout=subprocess.PIPE, text=True)
     node.succeed(f"sleep 1.5; systemctl {how} hotspare-replicate@data")  # in the middle of the load

@@ -14,7 +14,7 @@ SECONDS = 15
 
 
 def iops(device, depth):
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.after_a_crash == 0'", timeout=300)
+    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.dirty_bytes == 0'", timeout=300)
     options = f"--rw=randwrite --bs=4k --iodepth={depth} --norandommap --randrepeat=0"
     output = alpha.succeed(fio.command(f"--filename={device} --direct=1 --ioengine=libaio", options, SECONDS))
     return fio.result(output, options, 0)["iops"]

@@ -19,7 +19,7 @@ def sync_drbd() -> float:
 def sync_volume() -> float:
     """Returns MiB/s, from the primary's messages at the start and the end of the resync."""
     beta.succeed("systemctl stop hotspare-replicate@data")
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.copies[0].counts == false'", timeout=60)
+    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.copies[0].in_sync == false'", timeout=60)
     beta.succeed(f"dd if=/dev/zero of=/dev/vdb bs=1M count={MEGABYTES - 1} oflag=direct; hotspare-replicate create data --again", timeout=300)
     beta.succeed("systemctl reset-failed; systemctl start hotspare-replicate@data")
     time.sleep(MEGABYTES / 120)  # polling would slow it down, and the link allows no more

@@ -21,7 +21,8 @@ RestartSec=100ms
 
 def wait_equal(node, other, ready: bool = True, timeout: int = 60, volume: str = "data") -> None:
     """The copy on `other` counts and is equal, by the word of `node`, which leads."""
-    want = f'[.copies[] | select(.node == "{other.name}" and .joined and .counts)] | length == 1'
+    # The second pair of keys is that of 0.7.0.
+    want = f'[.copies[] | select(.node == "{other.name}" and (.up_to_date and .in_sync or .joined and .counts))] | length == 1'
     node.wait_until_succeeds(f"hotspare-replicate status {volume} --json | jq -e '{want}'", timeout=timeout)
     if ready:
         node.wait_until_succeeds(f"(hotspare status -v || true) | grep '{other.name} (ready)'", timeout=timeout)

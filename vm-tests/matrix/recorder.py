@@ -146,7 +146,7 @@ class Recorder:
             return Status(False)
         groups = report["answers"]
         ready = tuple(node["node"] for node in groups[0]["nodes"] if node["condition"] == "ready")
-        return Status(all(group["grade"] == "protected" for group in groups), ready, tuple(why for group in groups for why in group["why"]))
+        return Status(all(group["grade"] == "protected" for group in groups), ready, tuple(why for group in groups for why in group["reasons"]))
 
     def save(self, path: Path) -> None:
         """Writes every change in the history, with wall-clock times that match the journals."""

@@ -9,6 +9,7 @@ pub mod health;
 pub mod install;
 pub mod keygen;
 pub mod push;
+pub mod switchover;
 pub mod timeline;
 pub mod volume;
 pub mod what_if;

@@ -21,7 +21,9 @@ pub fn check(command: &Command) -> Result {
 fn unconfirmed_effect(command: &Command) -> Option<&'static str> {
     const ERASES: &str = "erases disks";
     let (effect, needs_no_answer) = match command {
-        Command::Dissolve { yes } => ("dissolves the cluster", *yes),
+        Command::Dissolve {
+            confirmation: it, ..
+        } => ("dissolves the cluster", it.yes || it.dry_run),
         // These two only undo an override.
         Command::Force(args) if args.back.is_some() || args.vote => return None,
         Command::Force(args) => ("overrules the cluster", args.yes || args.dry_run),

@@ -4,22 +4,25 @@
 
 mod commands;
 mod consent;
+mod names;
+mod relay;
 
 use commands::{
     check, doctor, events, explain, health, install, keygen, push, timeline, volume, what_if,
 };
 use hotspare_cluster::distribute::RolloutOptions;
-use hotspare_cluster::{impact, switchover};
+use hotspare_cluster::impact;
 use hotspare_daemon::{print, run};
 use hotspare_node::node;
 use hotspare_operations::{
-    drift, force, maintenance, members, pause, rehearse, rotate_key, setup, storage_maintenance,
-    voters,
+    drift, force, groups, maintenance, members, pause, rehearse, rotate_key, setup,
+    storage_maintenance, voters,
 };
 use hotspare_os::prelude::*;
 use hotspare_remote::Ssh;
 use hotspare_status::{metrics, notify, views};
-use hotspare_ui::args::{Args, Command, Explain, VolumeCommand, WhatIf};
+use hotspare_ui::args::{Args, Command, Confirmation, Explain, VolumeCommand};
+use hotspare_ui::outcome;
 use hotspare_unit_jobs::keep;
 use std::process::ExitCode;
 
@@ -28,43 +31,45 @@ pub use install::EmbeddedFiles;
 /// Runs `hotspare`.
 pub fn main(files: EmbeddedFiles) -> ExitCode {
     volume::forward_help();
-    let status = run(|args: Args| dispatch(args.command, files));
+    let status = run(|args: Args| execute(args, files));
     hotspare_remote::login::close_all();
     status
 }
 
-/// Lets a command that names no group act on the cluster's only service.
-fn choose_only_group(command: &mut Command) -> Option<()> {
-    let group = match command {
-        Command::Switchover { group, .. }
-        | Command::Timeline { group, .. }
-        | Command::Volume {
-            command: Some(VolumeCommand::Add { group, .. }),
+fn execute(Args { mut command, json }: Args, files: EmbeddedFiles) -> Result<Exit> {
+    use Command::*;
+
+    names::complete(&mut command)?;
+    relay::run_elsewhere(&command)?;
+    match &mut command {
+        _ if !json => {}
+        Status { .. }
+        | Health { .. }
+        | Doctor { .. }
+        | Timeline { .. }
+        | Events { .. }
+        | Drill(_) => {}
+        Volume {
+            command: None,
+            arguments,
+        } => arguments.push("--json".into()),
+        Volume {
+            command: Some(VolumeCommand::Backup { to: Some(to), .. }),
             ..
-        } => group,
-        Command::Rehearse(args) => &mut args.group,
-        Command::Drill(args) => &mut args.group,
-        Command::WhatIf {
-            event: WhatIf::Switchover { group, .. } | WhatIf::Fails { group, .. },
-        } => group,
-        _ => return None,
-    };
-    let is_named = std::env::args_os().any(|word| word.to_string_lossy().ends_with(&*group));
-    let mut services = node::config()
-        .filter(|_| !is_named)?
-        .groups
-        .into_iter()
-        .filter(|it| !it.is_lock());
-    *group = services.next().filter(|_| services.next().is_none())?.name;
-    Some(())
+        } if to == "-" => {
+            fail!(Usage, "--json cannot share standard output with the image")
+        }
+        Metrics { .. } | Notify(_) => fail!(Usage, "this command has no output in JSON"),
+        _ => return outcome::print_as_json(command.is_change(), || dispatch(command, files)),
+    }
+    dispatch(command, files)
 }
 
-fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
+fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
     consent::check(&command)?;
-    choose_only_group(&mut command);
     if matches!(
         command,
-        Command::Switchover { .. } | Command::Rehearse(_) | Command::Out { check: false }
+        Command::Switchover { .. } | Command::Rehearse(_) | Command::Out { check: false, .. }
     ) {
         hotspare_footprint::monitor::await_copies();
     }
@@ -72,8 +77,7 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
     match command {
         Command::Setup(args) => setup::run(*args),
         Command::Push {
-            dry_run,
-            yes,
+            confirmation: Confirmation { dry_run, yes },
             force,
         } => push::push(RolloutOptions {
             dry_run,
@@ -82,21 +86,30 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
             ..Default::default()
         }),
         Command::Config(command) => commands::config::run(command),
-        Command::RotateKey { nodes, yes } => rotate_key::rotate(&Ssh, nodes, yes),
+        Command::RotateKey {
+            nodes,
+            confirmation,
+        } => rotate_key::rotate(&Ssh, nodes, confirmation),
         Command::Voters { nodes, .. } if nodes.is_empty() => voters::show(),
         Command::Voters {
             nodes,
             confirmation,
         } => voters::change(&Ssh, &nodes, confirmation),
-        Command::AddNode { node, yes } => members::add(&Ssh, &node, yes),
-        Command::RemoveNode { node, yes } => members::remove(&Ssh, &node, yes),
+        Command::AddNode { node, confirmation } => members::add(&Ssh, &node, confirmation),
+        Command::RemoveNode { node, confirmation } => members::remove(&Ssh, &node, confirmation),
         Command::ReplaceNode {
             node,
             copy_from,
-            yes,
-        } => members::replace(&Ssh, &node, copy_from.as_deref(), yes),
-        Command::Dissolve { yes } => members::dissolve(yes),
-        Command::Install { remove } => install::install(files, remove),
+            confirmation,
+        } => members::replace(&Ssh, &node, copy_from.as_deref(), confirmation),
+        Command::Dissolve {
+            keep_address,
+            confirmation,
+        } => members::dissolve(keep_address, confirmation),
+        Command::Install {
+            remove,
+            confirmation,
+        } => install::install(files, remove, confirmation),
         Command::Node { fault } if !fault.is_empty() => hotspare_drill::inject::run(&fault),
         Command::Node { .. } => hotspare_agent::serve(),
         Command::Drill(args) => hotspare_drill::drill(&args),
@@ -107,7 +120,11 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
             Ok(Exit::Done)
         }
         Command::Check { file } => check::check(&file),
-        Command::Keygen { out, force } => keygen::keygen(&out, force),
+        Command::Keygen {
+            out,
+            force,
+            confirmation,
+        } => keygen::keygen(&out, force, confirmation),
         Command::Status { check: true, .. } => Ok(views::check()),
         Command::Status { watch: true, .. } if node::config().is_some() => views::watch(),
         Command::Status {
@@ -117,13 +134,15 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
             ..
         } => hotspare_status::settled::wait(limit, json, verbose),
         Command::Status { json, verbose, .. } => views::show_status(json, verbose),
-        Command::Switchover { group, to } => {
-            switchover::warn_of_unhealthy_target(&group, to.as_deref());
-            match to {
-                Some(to) => switchover::switchover_to(group, to),
-                None => switchover::switchover(group, None),
-            }
-        }
+        Command::Switchover {
+            group,
+            to,
+            confirmation,
+            ..
+        } => commands::switchover::run(group, to, confirmation),
+        Command::Stop(it) => groups::stop(&it.group, it.confirmation),
+        Command::Start(it) => groups::start(&it.group, it.confirmation),
+        Command::Restart(it) => groups::restart(&it.group, it.confirmation),
         Command::Apply {
             dry_run: true,
             file,
@@ -143,21 +162,38 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
                     group,
                     done,
                     confirmation,
+                    ..
                 }),
             ..
         } => storage_maintenance::run(!done, group.as_deref(), confirmation),
+        Command::Volume {
+            command: Some(VolumeCommand::List),
+            ..
+        } => hotspare_status::volumes::list(),
         Command::Volume {
             command: Some(command),
             ..
         } => hotspare_operations::volume::run(command),
         Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
-        Command::Pause { pin: true } => pause::pin(),
-        Command::Pause { pin: false } => pause::set_paused(true),
-        Command::Dismiss => hotspare_cluster::unfinished::dismiss(),
-        Command::Resume => pause::set_paused(false),
-        Command::Out { check: true } => maintenance::check_quorum(),
-        Command::Out { check: false } => maintenance::enter(),
-        Command::Back => maintenance::leave(),
+        Command::Pause {
+            pin: true,
+            confirmation,
+            ..
+        } => pause::pin(confirmation),
+        Command::Pause {
+            group,
+            confirmation,
+            ..
+        } => pause::set_paused(group.as_ref(), true, confirmation),
+        Command::Resume {
+            group,
+            confirmation,
+            ..
+        } => pause::set_paused(group.as_ref(), false, confirmation),
+        Command::Dismiss(confirmation) => hotspare_cluster::unfinished::dismiss(confirmation),
+        Command::Out { check: true, .. } => maintenance::check_quorum(),
+        Command::Out { confirmation, .. } => maintenance::enter(confirmation),
+        Command::Back { confirmation, .. } => maintenance::leave(confirmation),
         Command::Metrics { http } => metrics::metrics(http),
         Command::Notify(args) => notify::notify(&args),
         Command::Timeline {
@@ -182,7 +218,7 @@ fn dispatch(mut command: Command, files: EmbeddedFiles) -> Result<Exit> {
         }
         Command::Converge { group: None } => hotspare_converge::serve(),
         Command::Converge { group: Some(group) } => hotspare_converge::step::run(&group),
-        Command::Export { yes } => hotspare_converge::export::run(yes),
+        Command::Export { confirmation } => hotspare_converge::export::run(confirmation),
         Command::State { arguments } => hotspare_state::run(&arguments),
         Command::Keep => keep::keep(),
         Command::Hostname(command) => hotspare_unit_jobs::hostname::run(command),

@@ -26,7 +26,7 @@ pub fn run(daemon: &str) -> Result<Exit> {
     let volume = daemon
         .strip_prefix("hotspare-replicate@")
         .map(|instance| format!("hotspare-volume@{instance}"));
-    let is_paused = lease_status().is_some_and(|status| status.paused);
+    let known = lease_status().map_or_default(|status| status.groups);
     let mut stopping = Vec::new();
     for group in &groups {
         if let Some(volume) = &volume
@@ -37,7 +37,7 @@ pub fn run(daemon: &str) -> Result<Exit> {
         let Some((gate, is_stopping)) = running_gate(group) else {
             continue;
         };
-        if is_paused && !is_stopping {
+        if !is_stopping && known.iter().any(|it| it.name == **group && it.paused) {
             continue;
         }
         stopping.push((group, gate));

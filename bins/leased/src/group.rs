@@ -236,7 +236,13 @@ impl GroupDriver {
         let status = self.lease.status();
         let state = &mut DefaultHasher::new();
         (status.phase as u8, status.epoch, status.role_up).hash(state);
-        (status.standby, status.expects, status.paused).hash(state);
+        (
+            status.standby,
+            status.expects,
+            status.paused,
+            status.is_stopped,
+        )
+            .hash(state);
         self.lease.is_suspended().hash(state);
         status.live.map(|it| it.holder).hash(state);
         status.data.map(|it| (it.counts, it.fit)).hash(state);

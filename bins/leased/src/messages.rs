@@ -249,6 +249,16 @@ impl MessageContext<'_> {
                 Notice,
                 "automatic failover is paused on all candidates until `hotspare resume`".into(),
             ),
+            Event::Stopped(true) => (
+                GROUP_STOPPED,
+                Notice,
+                "an operator has stopped the group until `hotspare start`".into(),
+            ),
+            Event::Stopped(false) => (
+                GROUP_STARTED,
+                Notice,
+                "an operator has started the group".into(),
+            ),
             Event::Resumed => (RESUMED, Notice, "automatic failover resumed".into()),
             Event::UplinkLost if let Some(what) = self.unhealthy => (
                 HEALTH_PROBLEM,
@@ -321,6 +331,7 @@ impl MessageContext<'_> {
                 format!("an operator requested a switchover to {}", self.name(to))
             }
             StopReason::Stopped => "the primary target was stopped on this node".into(),
+            StopReason::GroupStopped => "an operator has stopped the group".into(),
             StopReason::GateDied => "the gate exited unexpectedly".into(),
             StopReason::GateExpired => "the lease expired at the gate".into(),
             StopReason::Unclaimed => "the role did not start".into(),

@@ -22,11 +22,15 @@ pub fn save(group: &str, pause: Pause) {
 
 fn read(path: &Path) -> Pause {
     let text = files::read_or_empty(path);
-    let fields = text
-        .trim()
-        .split_once(' ')
-        .and_then(|(version, on)| Some((version.parse().ok()?, on.parse().ok()?)));
-    fields.map_or_else(Pause::default, |(version, on)| Pause { version, on })
+    let parse = || {
+        let mut words = text.split_whitespace();
+        Some(Pause {
+            version: words.next()?.parse().ok()?,
+            on: words.next()?.parse().ok()?,
+            is_stopped: words.next() == Some("stopped"),
+        })
+    };
+    parse().unwrap_or_default()
 }
 
 /// Writes the flag unless a newer version is stored, because threads can run out of order.
@@ -36,7 +40,12 @@ fn write(path: &Path, pause: Pause) -> Result {
     if read(path).version > pause.version {
         return Ok(());
     }
-    files::write(path, format!("{} {}\n", pause.version, pause.on), 0o644)
+    let stop = if pause.is_stopped { " stopped" } else { "" };
+    files::write(
+        path,
+        format!("{} {}{stop}\n", pause.version, pause.on),
+        0o644,
+    )
 }
 
 #[cfg(test)]
@@ -52,10 +61,12 @@ mod tests {
             Pause {
                 version: 3,
                 on: true,
+                is_stopped: false,
             },
             Pause {
                 version: 4,
                 on: false,
+                is_stopped: true,
             },
         );
         write(&path, new).unwrap();

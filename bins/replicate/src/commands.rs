@@ -52,14 +52,35 @@ fn query(volume: &str) -> Result<Box<Status>> {
     Ok(status)
 }
 
+/// Replaces the keys that the nodes exchange with the terms of the manual.
+fn with_public_keys(value: serde_json::Value) -> serde_json::Value {
+    let public = |key: String| match key.as_str() {
+        "whole" => "consistent".into(),
+        "after_a_crash" => "dirty_bytes".into(),
+        "waits" => "write_stall".into(),
+        "joined" => "up_to_date".into(),
+        "counts" => "in_sync".into(),
+        "differs" => "out_of_sync_bytes".into(),
+        "behind" => "lag".into(),
+        _ => key.replace("_most", "_max"),
+    };
+    match value {
+        serde_json::Value::Array(all) => all.into_iter().map(with_public_keys).collect(),
+        serde_json::Value::Object(all) => {
+            let renamed = all.into_iter();
+            renamed
+                .map(|(key, it)| (public(key), with_public_keys(it)))
+                .collect()
+        }
+        other => other,
+    }
+}
+
 /// Prints the replication status.
 pub fn status(volume: &str, json: bool) -> Result<Exit> {
     let status = query(volume)?;
     if json {
-        say!(
-            "{}",
-            serde_json::to_string_pretty(&status).expect("plain data")
-        );
+        say!("{:#}", with_public_keys(serde_json::json!(status)));
     } else {
         print_status(&status);
     }

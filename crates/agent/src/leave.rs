@@ -4,7 +4,7 @@ use crate::ARBITER;
 use crate::firewall::Firewall;
 use hotspare_bus::jobs::{self, Job};
 use hotspare_cluster::retire;
-use hotspare_config::{Config, PATH};
+use hotspare_config::{Address, Config, Group, PATH};
 use hotspare_daemon::say;
 use hotspare_daemon::{identity, permissions};
 use hotspare_node::generations::Lock;
@@ -17,7 +17,7 @@ use hotspare_volume_steps::service;
 use std::path::{Path, PathBuf};
 
 /// Leaves the cluster, after handing this node's groups to another node if one is left.
-pub fn leave(keep: &[String]) -> Result {
+pub fn leave(keep: &[String], keeps_addresses: bool) -> Result {
     let config = node::config();
     stop_daemons()?;
 
@@ -38,12 +38,39 @@ pub fn leave(keep: &[String]) -> Result {
     // They include private keys.
     let _ = std::fs::remove_dir_all(hotspare_footprint::copy::sandbox::backups());
 
+    let has_addresses = |it: &&&Group| keeps_addresses && !it.addresses.is_empty();
+    let mut addressed = kept.iter().filter(has_addresses);
+    let added = me.map_or(Ok(()), |me| {
+        addressed.try_for_each(|it| keep_addresses(&it.on(&me.name)))
+    });
+
     let units = kept.iter().flat_map(|group| &group.units);
     for unit in units.filter(|it| !it.starts_with(SCRIPT_UNITS)) {
         let _ = jobs::set_enabled(unit, true);
         Job::Start.run_if_present(unit)?;
     }
-    Ok(())
+    added
+}
+
+/// Installs and starts a unit that assigns the addresses of a former group.
+fn keep_addresses(group: &Group) -> Result {
+    let mut text = format!(
+        "[Unit]\nDescription=Addresses of the former group {}\nWants=network-online.target\n\
+         After=network-online.target\nBefore={}\n\n[Install]\nWantedBy=multi-user.target\n\n\
+         [Service]\nType=oneshot\nRemainAfterExit=yes\n",
+        group.name,
+        group.units.join(" ")
+    );
+    for Address { net, interface, .. } in &group.addresses {
+        text += &format!(
+            "ExecStart=ip address replace {net} dev {interface}\nExecStop=ip address delete {net} dev {interface}\n"
+        );
+    }
+    let unit = format!("service-address-{}.service", group.name);
+    files::write(format!("/etc/systemd/system/{unit}"), text, 0o644)?;
+    jobs::daemon_reload()?;
+    jobs::set_enabled(&unit, true)?;
+    Job::Restart.run(&[&unit])
 }
 
 /// Undoes `setup`, which has not enabled or disabled any of the user's units.

@@ -31,7 +31,7 @@ use hotspare_protocol::session::HostAction;
 use hotspare_protocol::session::SessionAction;
 use hotspare_protocol::transport::{READY, wait_for_caller, wait_while_caller_is_alive};
 use hotspare_protocol::volume::PROGRESS_END;
-use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
+use hotspare_protocol::{CommandOutput, Envelope, NodeReply, NodeRequest, RELAYED};
 use hotspare_status::timeline;
 use hotspare_volume_steps::{scope::LocalScope, service};
 use std::path::{Path, PathBuf};
@@ -167,7 +167,10 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         Apply => apply::apply_checked().map(done)?,
         Progress { settings } => NodeReply::json(&active::progress(settings)),
         Start => start().map(done)?,
-        Leave { keep } => leave::leave(&keep).map(done)?,
+        Leave {
+            keep,
+            keeps_addresses,
+        } => leave::leave(&keep, keeps_addresses).map(done)?,
 
         Listen { token, tcp_ports } => {
             let listener = ports::ProbeListener::start(token, &tcp_ports)
@@ -196,6 +199,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         Database { unit } => inspect_database(&unit)?.into(),
 
         Switchover { group, to } => switchover::switchover(group, to).map(|_| NodeReply::Done)?,
+        Operate { arguments } => NodeReply::json(&operate(&arguments)?),
         Drill { act } => hotspare_drill::agent::execute(act)?,
         Volume {
             text,
@@ -211,6 +215,26 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         }
         Session { id, act } => session::handle(id, act, handle)?,
         Host { act } => handle_host(act).map(done)?,
+    })
+}
+
+fn operate(arguments: &[String]) -> Result<CommandOutput> {
+    let words = arguments.iter().filter(|it| *it != "--json");
+    let words = Vec::from_iter(words.map(String::as_str));
+    let is_known = matches!(
+        words[..],
+        [
+            "stop" | "start" | "restart" | "pause" | "resume" | "out" | "back",
+            ..
+        ] | ["volume", "list"]
+    );
+    ensure!(is_known, Usage, "this command cannot run for another node");
+    let mut command = std::process::Command::new(process::current_exe()?);
+    let output = command.args(arguments).env(RELAYED, "1").capture()?;
+    Ok(CommandOutput {
+        status: output.status.code().unwrap_or(Exit::Software as i32),
+        stdout: process::text(&output.stdout),
+        stderr: process::text(&output.stderr),
     })
 }
 

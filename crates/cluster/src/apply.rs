@@ -129,9 +129,16 @@ fn begin() -> Result<(Lock, Generation)> {
     Ok((lock, generation))
 }
 
+/// Records for `--json` whether `generation` differs from the active one.
+pub(crate) fn note_change(generation: &Generation) {
+    let is_active = Generation::active().is_ok_and(|it| it.text == generation.text);
+    hotspare_ui::outcome::note_change(!is_active);
+}
+
 /// Checks and applies the file on this node alone. Without `reloads`, the caller reloads systemd and the daemons.
 pub fn check_and_apply(reloads: bool) -> Result<Exit> {
     let (lock, generation) = begin()?;
+    note_change(&generation);
     // Record the revisions before and after. A failure to do so must not prevent the change.
     let _ = revisions::record_active();
     if reloads {

@@ -8,13 +8,14 @@ use hotspare_config::{Config, PATH};
 use hotspare_daemon::admission::local_data;
 use hotspare_daemon::print;
 use hotspare_daemon::{say, say_error};
+use hotspare_ipc::activation::Progress;
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Hosts, NodeRequest, login};
-use hotspare_ui::detail;
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
+use hotspare_ui::{detail, outcome};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
@@ -322,8 +323,39 @@ impl Rollout {
         .collect()
     }
 
+    /// Returns whether all nodes run `text` as the same revision, and their ports are open.
+    fn is_in_effect(&self, text: &str) -> Result<bool> {
+        let config = parse(text)?;
+        let settings = config.settings;
+        let is_done = |(name, state): &(String, ConfigState)| {
+            let progress = || {
+                self.hosts
+                    .node(name)
+                    .json(&NodeRequest::Progress { settings })
+            };
+            (state.active == text
+                && state.edit.is_none()
+                && state.number() == self.nodes[0].1.number())
+                && matches!(progress(), Ok(None | Some(Progress::InEffect)))
+        };
+        let names = Vec::from_iter(self.nodes.iter().map(|(name, _)| name.clone()));
+        Ok(self.unreachable.is_empty()
+            && self.lost.is_empty()
+            && self.nodes.iter().all(is_done)
+            && {
+                let ports = PortTest::run(self.hosts, &config, &names);
+                ports.problems().is_empty() && ports.plan().is_empty()
+            })
+    }
+
     /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes. It waits for the outcome.
     pub fn apply_reversibly(mut self, text: &str, options: RolloutOptions) -> Result<Exit> {
+        let is_repeat = self.is_in_effect(text)?;
+        outcome::note_change(!is_repeat);
+        if is_repeat && !options.force {
+            say!("nothing has changed");
+            return Ok(self.summarize(options));
+        }
         self.distribute(text, options)?;
         if !options.dry_run {
             // A new voter is started by the change of the voters.

@@ -74,6 +74,7 @@ pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
         generation = generation.with_text(text)?;
     }
     hotspare_checks::locations::ensure_safe(&generation.config)?;
+    crate::apply::note_change(&generation);
 
     let effects = check(&generation, origin).with_exit(Exit::No)?;
     if generation.is_generated {

@@ -6,6 +6,7 @@ use hotspare_ipc::unfinished;
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::HostAction;
 use hotspare_remote::{Hosts, Ssh};
+use hotspare_ui::args::Confirmation;
 
 /// Describes this process's command, and how to continue or reverse it.
 pub fn describe(way_back: &str) -> String {
@@ -52,9 +53,16 @@ pub fn note<'a>(
 }
 
 /// `hotspare dismiss`: removes this node's notes from all nodes.
-pub fn dismiss() -> Result<Exit> {
+pub fn dismiss(confirmation: Confirmation) -> Result<Exit> {
     let config = hotspare_node::edit::load()?;
-    for subject in unfinished::subjects() {
+    let subjects = Vec::from_iter(unfinished::subjects());
+    if !confirmation.proceeds(
+        !subjects.is_empty(),
+        "remove warnings about unfinished commands",
+    ) {
+        return Ok(Exit::Done);
+    }
+    for subject in subjects {
         note(
             &Ssh,
             config.active_nodes().map(|node| &node.name),

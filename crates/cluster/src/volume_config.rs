@@ -250,6 +250,14 @@ pub fn add_units(text: &str, group: &str, units: &[String]) -> Result<String> {
     })
 }
 
+/// Appends `lines` to a group. Without any, the text stays as it is.
+pub fn add_lines(text: &str, group: &str, lines: &str) -> Result<String> {
+    if lines.is_empty() {
+        return Ok(text.into());
+    }
+    edit_group(text, group, |block| append(block, lines))
+}
+
 pub fn set_candidates(text: &str, group: &str, nodes: &[String]) -> Result<String> {
     edit_group(text, group, |block| {
         for line in block.iter_mut().filter(|line| line.is("candidates")) {

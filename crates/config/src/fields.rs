@@ -423,6 +423,7 @@ pub fn example(node: &str) -> &'static str {
         "busy-timeout" => "busy-timeout \"5min\"",
         "footprint" => "footprint \"enforce\"",
         "health" => "health \"move\"",
+        "backup" => "backup \"/var/backups/hotspare\" every=\"1d\" at=\"03:00\" keep=7",
         "asynchronous" => "asynchronous \"gamma\" lag=\"30s\" lag-bytes=\"64MiB\"",
         _ => "outage-budget \"2s\"",
     }

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod addresses;
+mod backups;
 mod characters;
 mod declared_storage;
 mod digest;
@@ -44,6 +45,7 @@ mod syntax;
 mod volumes;
 mod voters;
 
+pub use backups::Backup;
 pub use digest::{derived_lines, digest};
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{decode, read};
@@ -108,6 +110,8 @@ pub struct Config {
     /// Set if an operator forced the cluster to continue without a quorum.
     pub forced: Option<QuorumOverride>,
     pub groups: Vec<Group>,
+    /// The regular backups, by volume. They are not part of the groups, because no running unit depends on them.
+    pub backups: BTreeMap<String, Backup>,
     pub heartbeat: HeartbeatTimes,
     /// A shared disk that serves as an additional heartbeat path.
     pub disk: Option<PathBuf>,
@@ -640,6 +644,7 @@ impl Config {
     pub fn without_groups(&self) -> Config {
         Config {
             groups: Vec::new(),
+            backups: BTreeMap::new(),
             digest: 0,
             settings: 0,
             ..self.clone()

@@ -122,6 +122,8 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         problems,
     );
 
+    let backups = crate::backups::read(&raw.groups, &groups, problems);
+
     Some(Config {
         cluster: cluster?,
         port: port?,
@@ -142,6 +144,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         voter_lines,
         forced,
         groups,
+        backups,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,
         disk: crate::disks::heartbeat_disk(&raw, problems),
         digest: crate::digest(text.as_bytes()),

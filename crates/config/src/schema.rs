@@ -112,6 +112,15 @@ pub struct RawVolume {
     pub asynchronous: Option<RawAsynchronous>,
     /// The `create` line with its size.
     pub create: Option<Spanned<Option<Spanned<String>>>>,
+    pub backup: Option<RawBackup>,
+}
+
+/// A `backup` line before validation.
+pub struct RawBackup {
+    pub directory: Spanned<String>,
+    pub every: Option<Spanned<Duration>>,
+    pub at: Option<Spanned<String>>,
+    pub keep: Option<Spanned<i128>>,
 }
 
 /// An `asynchronous` line before validation.
@@ -162,6 +171,7 @@ const TOP_LEVEL: &[&str] = &[
 ];
 const VOLUME: &[&str] = &[
     "backing",
+    "backup",
     "create",
     "frontend",
     "mount",
@@ -488,12 +498,12 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
 
     let (mut backings, mut frontend, mut mounts, mut abandon) =
         (Vec::new(), None, Vec::new(), None);
-    let (mut asynchronous, mut create) = (None, None);
+    let (mut asynchronous, mut create, mut backup) = (None, None, None);
     let mut stack = stack::RawStack::default();
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         match child.name().value() {
-            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous" | "create"
+            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous" | "create" | "backup"
                 if !keywords.first(child, problems) => {}
             "create" => {
                 check_properties(child, &["size"], problems);
@@ -504,6 +514,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
                     span: name_span(child),
                 });
             }
+            "backup" => backup = backup_line(child, problems),
             "luks" => stack.read_luks(child, problems),
             "lvm" => stack.read_lvm(child, problems),
             "bind" => stack.read_bind(child, problems),
@@ -552,6 +563,18 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
         abandon,
         asynchronous,
         create,
+        backup,
+    })
+}
+
+fn backup_line(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawBackup> {
+    check_properties(node, &["every", "at", "keep"], problems);
+    reject_children(node, problems);
+    Some(RawBackup {
+        every: duration_property(node, "every", problems),
+        at: property(node, "at", problems),
+        keep: integer_property(node, "keep", problems),
+        directory: arguments(node, 1..=1, "a directory", problems).pop()?,
     })
 }
 

@@ -10,6 +10,7 @@ use hotspare_node::units::running_with_dependents;
 use hotspare_node::{control, edit, node};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, wait};
+use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::confirm;
 use hotspare_units::names::UnitNames;
 use hotspare_units::{membership, mounts};
@@ -20,7 +21,7 @@ use std::time::Duration;
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(120);
 const UNDO: &str = "hotspare resume";
 
-pub fn run(yes: bool) -> Result<Exit> {
+pub fn run(Confirmation { dry_run, yes }: Confirmation) -> Result<Exit> {
     edit::require_root()?;
     let (config, me) =
         node::config_and_name().context(Exit::Config, "this host is not in a cluster")?;
@@ -55,7 +56,9 @@ pub fn run(yes: bool) -> Result<Exit> {
     say!(
         "Failover will be paused, and these services stay down until hotspare is disabled on {me}."
     );
-    if !yes {
+    if dry_run {
+        return Ok(Exit::Done);
+    } else if !yes {
         confirm("Continue?")?;
     }
 

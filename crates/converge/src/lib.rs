@@ -7,6 +7,7 @@
 
 mod active;
 mod agreement;
+mod backups;
 mod decision;
 mod directories;
 pub mod export;

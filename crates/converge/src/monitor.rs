@@ -4,6 +4,7 @@ mod primary;
 mod standby;
 
 use crate::agreement::Stance;
+use crate::backups::Backups;
 use crate::decision::{Peer, Situation};
 use crate::packages::{self, PackageWatch};
 use crate::report::{Report, config_digest, hash};
@@ -91,6 +92,7 @@ pub struct Monitor {
     heard: BTreeMap<String, Instant>,
     seen_manifest: Option<Manifest>,
     packages: PackageWatch,
+    backups: Backups,
     /// This node has the lease, although its services may still be starting.
     is_holder: bool,
     notice: Option<Reason>,
@@ -153,6 +155,8 @@ impl Monitor {
             self.exchange(status, spec.as_ref());
         }
         if let Some(active) = active {
+            self.backups.poll(&active.config, me, status, &self.reports);
+            self.report.volume = self.backups.next_report();
             let inputs = Inputs {
                 activation: active.activation,
                 text: active.text.clone(),
@@ -554,6 +558,7 @@ impl Monitor {
                 .into_iter()
                 .chain(fault)
                 .chain(self.notice.clone())
+                .chain(self.backups.reasons.clone())
                 .collect(),
             report: report.encode(),
         };

@@ -54,7 +54,10 @@ impl Records {
             me: &identity::this_node(config, None)?.name,
             is_blank: voter.as_ref().is_some_and(is_blank),
             has_caught_up: voter.is_some_and(|it| readmission::has_caught_up(config, &it)),
-            is_paused: lease.is_some_and(|it| it.paused),
+            is_paused: lease.is_some_and(|it| {
+                let has_data = |name| config.group(name).is_some_and(|it| it.has_data());
+                it.groups.iter().all(|it| it.paused || !has_data(&it.name))
+            }),
             is_unanimous: awaits_votes && is_unanimous(config)?,
         };
 

@@ -32,6 +32,8 @@ pub struct Report {
     pub manifest: Option<Manifest>,
     /// Its view of the whole configuration.
     pub stance: Option<Stance>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume: Option<crate::backups::VolumeReport>,
 }
 
 /// How much of the configuration the primary uses.

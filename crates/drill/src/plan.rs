@@ -183,6 +183,7 @@ impl<'a> DrillPlan<'a> {
         let nodes = vec![primary.clone()];
         let then = match self.what {
             Fault::Switchover => Some(WhatIf::Switchover {
+                named: Default::default(),
                 group: group.name.clone(),
             }),
             Fault::Disk => Some(WhatIf::Stalled {

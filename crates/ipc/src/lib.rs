@@ -22,6 +22,7 @@ pub mod stop_retry;
 pub mod strays;
 pub mod timers;
 pub mod unfinished;
+pub mod volume_facts;
 
 pub use client::{Client, ControlError, connect_with_timeout, wait_readable};
 use hotspare_core::eligibility::Reason;
@@ -258,6 +259,15 @@ pub enum ControlRequest {
         action: replica::ReplicaAction,
     },
     Pause {
+        on: bool,
+    },
+    PauseGroup {
+        group: String,
+        on: bool,
+    },
+    /// Stops the group on all nodes, or lets it start again.
+    Stop {
+        group: String,
         on: bool,
     },
     /// Pauses, and asks the primaries to pin themselves. [`GroupStatus::pin`] shows the progress.

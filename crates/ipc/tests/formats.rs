@@ -213,9 +213,17 @@ fn status_format() {
         "voters":[{"name":"beta","answering":true,"silent_ms":4}],
         "candidates":[{"name":"beta","ready":true,"holder":false,"silent_ms":null}],
         "addresses":["192.0.2.10/24@eth0"],"units":["nginx.service"],"copies":[],"if_this_node_died":"b","why":"c"}],
-        "fences":[{"node":"beta","shooting":false,"tried_s":5,"wrong":["d"]}]}"#;
+        "fences":[{"node":"beta","in_progress":false,"tested_seconds_ago":5,"errors":["d"]}]}"#;
     let read: ControlReply =
         serde_json::from_str(text).expect("the optional fields may be missing");
+    let released = text
+        .replace("in_progress", "shooting")
+        .replace("tested_seconds_ago", "tried_s")
+        .replace("errors", "wrong");
+    assert_eq!(
+        serde_json::from_str::<ControlReply>(&released).unwrap(),
+        read
+    );
     let ControlReply::Status(status) = &read else {
         panic!("{read:?}")
     };

@@ -24,6 +24,7 @@ use hotspare_protocol::footprint::{
 use hotspare_remote::{Node, login};
 use hotspare_ui::args::Drift;
 use hotspare_ui::diff::difference;
+use hotspare_ui::outcome;
 use hotspare_volume_steps::service::DEPTH_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -86,6 +87,9 @@ pub fn run(mut args: Drift) -> Result<Exit> {
         );
     }
 
+    if args.accept || args.copy_from.is_some() {
+        outcome::note_change(false); // unless a plan is approved
+    }
     let mut is_clean = true;
     for (position, mut comparison) in comparisons.into_iter().enumerate() {
         if position > 0 && args.copy_from.is_some() {
@@ -264,6 +268,15 @@ impl<'a> Comparison<'a> {
     /// Prints the findings, and returns whether there are none.
     fn show(&self, config: &Config) -> Result<bool> {
         let name = &self.group.name;
+        let findings = serde_json::json!({
+            "name": name,
+            "different_files": Vec::from_iter(self.differences.keys()),
+            "different_programs": self.programs,
+            "unreplicated_directories": Vec::from_iter(self.data.keys()),
+            "failed_rehearsals": self.failed_rehearsals,
+        });
+        outcome::push("groups", findings);
+
         let ages = Ages::read(self.group, self.differences.keys().cloned().collect());
         for path in self.differences.keys() {
             say!("{name}: {path} differs");

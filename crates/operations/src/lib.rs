@@ -5,6 +5,7 @@ pub mod drift;
 mod escaping_tests;
 mod file_copy;
 pub mod force;
+pub mod groups;
 #[cfg(test)]
 mod interruption_tests;
 pub mod maintenance;

@@ -10,6 +10,7 @@ use hotspare_os::{atomic_file, files};
 use hotspare_status::assessment::assess;
 use hotspare_status::shutdown::shutdown_warning;
 use hotspare_status::snapshot::Snapshot;
+use hotspare_ui::{args::Confirmation, outcome};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enters maintenance mode and switches all groups away. Leaves it again if a switchover fails.
-pub fn enter() -> Result<Exit> {
+pub fn enter(confirmation: Confirmation) -> Result<Exit> {
     if Snapshot::collect().is_ok_and(|it| it.config.groups_of(&it.me).next().is_none()) {
         fail!(
             Unavailable,
@@ -28,6 +29,14 @@ pub fn enter() -> Result<Exit> {
         );
     }
     let status = node_status()?;
+    let mut roles = status.groups.iter().map(|it| it.role);
+    let is_change = !Path::new(OUT_FILE).exists()
+        || roles.any(|it| matches!(it, Role::Primary | Role::Starting));
+    outcome::note_change(is_change);
+    if confirmation.dry_run {
+        confirmation.proceeds(is_change, &format!("move all groups off {}", status.node));
+        return Ok(Exit::Done);
+    }
     // hotspare-leased reads this file at startup.
     atomic_file::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => failure!(NoPerm, "only root can run this command"),
@@ -51,19 +60,27 @@ pub fn enter() -> Result<Exit> {
 }
 
 /// Leaves maintenance mode.
-pub fn leave() -> Result<Exit> {
-    say!("{}", clear_maintenance()?);
+pub fn leave(confirmation: Confirmation) -> Result<Exit> {
+    let is_out = Path::new(OUT_FILE).exists();
+    let node = node_status()?.node;
+    let proceeds = confirmation.proceeds(is_out, &format!("end the maintenance of {node}"));
+    if !confirmation.dry_run {
+        clear_maintenance()?;
+    }
+    if proceeds {
+        say!("maintenance ended: {node} may become primary again");
+    }
     Ok(Exit::Done)
 }
 
-fn clear_maintenance() -> Result<String> {
+fn clear_maintenance() -> Result {
     match files::remove(OUT_FILE) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             fail!(NoPerm, "only root can run this command")
         }
         result => result.cannot(Exit::CantCreate, "remove", OUT_FILE)?,
     }
-    into_result(call(&ControlRequest::Out { on: false })?)
+    into_result(call(&ControlRequest::Out { on: false })?).map(drop)
 }
 
 fn node_status() -> Result<Box<NodeStatus>> {
@@ -156,7 +173,9 @@ fn move_away(name: &str, follows: Option<&str>) -> Result {
 /// Implements `hotspare out --check`, which also runs at shutdown.
 pub fn check_quorum() -> Result<Exit> {
     let snapshot = Snapshot::collect()?;
-    let Some(warning) = shutdown_warning(&snapshot) else {
+    let warning = shutdown_warning(&snapshot);
+    outcome::set("warning", &warning);
+    let Some(warning) = warning else {
         return assess(&snapshot).unknown().map_or(Ok(Exit::Done), |it| {
             Err(Failure::new(Exit::Unavailable, &it.text))
         });

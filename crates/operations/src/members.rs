@@ -21,6 +21,7 @@ use hotspare_os::prelude::*;
 use hotspare_protocol::interface_for;
 use hotspare_protocol::recipient::wrong_machine;
 use hotspare_remote::{Facts, Hosts, NodeRequest, witness_facts};
+use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::{confirm, explain_undo};
 use kdl::{KdlDocument, KdlNode};
 use rebuild::Rebuild;
@@ -110,7 +111,13 @@ fn inspect(
 }
 
 /// Adds a node as a candidate of every group.
-pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Exit> {
+pub fn add(
+    hosts: &'static dyn Hosts,
+    destination: &str,
+    confirmation: Confirmation,
+) -> Result<Exit> {
+    let yes = confirmation.yes;
+    let is_dry_run = || !confirmation.proceeds(true, &format!("add {destination} to every group"));
     let config = hosts.load()?;
     let name = destination;
     let added = config
@@ -118,6 +125,9 @@ pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Ex
         .iter()
         .find(|node| node.name == name || node.ssh.as_deref() == Some(name));
     if let Some(node) = added.filter(|node| is_unfinished(hosts, &node.name)) {
+        if is_dry_run() {
+            return Ok(Exit::Done);
+        }
         return join(hosts, &node.name, &load_document(hosts)?, yes);
     }
     if config.node(name).is_some() {
@@ -166,6 +176,9 @@ pub fn add(hosts: &'static dyn Hosts, destination: &str, yes: bool) -> Result<Ex
             help = "Add it to {PATH} manually."
         )
     })?;
+    if is_dry_run() {
+        return Ok(Exit::Done);
+    }
     let mut document = load_document(hosts)?;
     insert_node(
         &mut document,
@@ -243,7 +256,9 @@ fn insert_node(
     }
 }
 
-pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> {
+pub fn remove(hosts: &'static dyn Hosts, name: &str, confirmation: Confirmation) -> Result<Exit> {
+    let yes = confirmation.yes;
+    let proceeds = || confirmation.proceeds(true, &format!("remove {name} from the cluster"));
     let config = hosts.load()?;
     if config.node(name).is_none() {
         ensure!(
@@ -251,7 +266,9 @@ pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> 
             Usage,
             "the cluster has no node {name}"
         );
-        distribute(hosts, name, &load_document(hosts)?, "", yes)?.set_unfinished(false);
+        if proceeds() {
+            distribute(hosts, name, &load_document(hosts)?, "", yes)?.set_unfinished(false);
+        }
         return Ok(Exit::Done);
     }
     if config.runs_voter(name) {
@@ -282,13 +299,16 @@ pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> 
         hotspare_daemon::shell_quote(destination)
     );
 
-    if !yes {
+    if !yes && !confirmation.dry_run {
         confirm(&format!(
             "Remove {name} from cluster {}? Its groups are switched over first.",
             config.cluster
         ))?;
     }
     checks::ensure_data_remains(hosts, &config, name)?;
+    if !proceeds() {
+        return Ok(Exit::Done);
+    }
 
     // Leaving cannot be rolled back, so the other nodes are locked and accept the change first.
     let options = RolloutOptions {
@@ -304,7 +324,13 @@ pub fn remove(hosts: &'static dyn Hosts, name: &str, yes: bool) -> Result<Exit> 
     rollout.check(&text, options)?;
 
     rollout.set_unfinished(true);
-    match hosts.call(name, &NodeRequest::Leave { keep: Vec::new() }) {
+    match hosts.call(
+        name,
+        &NodeRequest::Leave {
+            keep: Vec::new(),
+            keeps_addresses: false,
+        },
+    ) {
         Err(error) if error.unreachable => {
             say_error!(
                 "hotspare: warning: {name} is unreachable; keep it powered off or uninstall hotspare there"
@@ -355,8 +381,9 @@ pub fn replace(
     hosts: &'static dyn Hosts,
     destination: &str,
     copy_from: Option<&str>,
-    yes: bool,
+    confirmation: Confirmation,
 ) -> Result<Exit> {
+    let yes = confirmation.yes;
     let config = hosts.load()?;
     let unknown = |name: &str| {
         failure!(
@@ -418,6 +445,12 @@ pub fn replace(
         }
     }
 
+    if !confirmation.proceeds(
+        true,
+        &format!("make the machine at {destination} the node {name}"),
+    ) {
+        return Ok(Exit::Done);
+    }
     set_keys(
         &mut document,
         &BTreeMap::from([(name.to_owned(), hosts.node(name).key()?)]),

@@ -6,28 +6,62 @@ use hotspare_ipc::{ControlRequest, GroupStatus, NodeStatus};
 use hotspare_node::control::{self, call, into_result};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
-use hotspare_status::snapshot::Snapshot;
+use hotspare_status::snapshot::{Snapshot, query_lease_client};
+use hotspare_ui::{args::Confirmation, outcome};
 use std::time::Duration;
 
 /// The time for the candidates' synced writes, in addition to the rounds of messages.
 const PIN_MARGIN: Duration = Duration::from_secs(10);
 
-pub fn set_paused(on: bool) -> Result<Exit> {
-    say!("{}", into_result(call(&ControlRequest::Pause { on })?)?);
+/// Pauses or resumes `group`, or else all groups of this node.
+pub fn set_paused(group: Option<&String>, on: bool, confirmation: Confirmation) -> Result<Exit> {
+    let mut groups = query_lease_client()?.groups;
+    groups.retain(|it| group.is_none_or(|name| *name == it.name));
+    let is_change = groups.iter().any(|it| it.paused != on);
+    let (action, result) = if on {
+        ("pause", "paused")
+    } else {
+        ("resume", "resumed")
+    };
+    if let Some(name) = group.filter(|_| groups.is_empty()) {
+        fail!(Usage, "there is no group \"{name}\"");
+    }
+
+    outcome::note_change(is_change);
+    if confirmation.dry_run {
+        confirmation.proceeds(is_change, &format!("{action} automatic failover"));
+        return Ok(Exit::Done);
+    }
+    request_pause(group, on)?;
+    say!("{result}");
     if !on {
-        crate::storage_maintenance::forget_interrupted();
+        crate::storage_maintenance::forget_interrupted(group);
     }
     Ok(Exit::Done)
 }
 
+pub(crate) fn request_pause(group: Option<&String>, on: bool) -> Result {
+    let request = match group.cloned() {
+        Some(group) => ControlRequest::PauseGroup { group, on },
+        None => ControlRequest::Pause { on },
+    };
+    into_result(call(&request)?).map(drop)
+}
+
 /// `--pin`: pauses, and waits until the primaries of this node's groups need no quorum.
-pub fn pin() -> Result<Exit> {
+pub fn pin(confirmation: Confirmation) -> Result<Exit> {
     let Snapshot { config, leased, .. } = Snapshot::collect()?;
     let before = leased?;
     if let Some(problem) = obstacle(&config, &before) {
         fail!(No, "cannot pin the primary: {problem}");
     }
 
+    let is_change = unpinned(&config, &before).next().is_some();
+    outcome::note_change(is_change);
+    if confirmation.dry_run {
+        confirmation.proceeds(is_change, "pin the primaries");
+        return Ok(Exit::Done);
+    }
     into_result(call(&ControlRequest::Pin)?)?;
     let lease = services(&config, &before)
         .map(|group| Duration::from_millis(group.lease_ms))
@@ -91,7 +125,7 @@ fn services<'a>(
     status.groups.iter().filter(move |group| {
         config
             .group(&group.name)
-            .is_some_and(|group| !group.is_lock())
+            .is_some_and(|it| !it.is_lock() && !group.is_stopped)
     })
 }
 

@@ -10,7 +10,7 @@ use hotspare_node::node;
 use hotspare_os::prelude::*;
 use hotspare_protocol::footprint::{Activity, Footprint, FootprintAction};
 use hotspare_remote::{Node, NodeRequest, login};
-use hotspare_ui::args::Rehearse;
+use hotspare_ui::args::GroupCommand;
 use hotspare_volume_steps::service::is_named_after;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ const ELIGIBLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a service may take to listen after systemd has started it.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub fn run(args: &Rehearse) -> Result<Exit> {
+pub fn run(args: &GroupCommand) -> Result<Exit> {
     let config = node::load(Path::new(PATH))?;
     login::register(&config);
     let name = &args.group;

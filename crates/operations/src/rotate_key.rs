@@ -11,6 +11,7 @@ use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
 use hotspare_os::wait;
 use hotspare_remote::{Hosts, NodeRequest};
+use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::{confirm, explain_undo};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,11 @@ const SUBJECT: &str = "key.cluster";
 /// How long the cluster may take to regain full redundancy after each step.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub fn rotate(hosts: &'static dyn Hosts, names: Vec<String>, yes: bool) -> Result<Exit> {
+pub fn rotate(
+    hosts: &'static dyn Hosts,
+    names: Vec<String>,
+    Confirmation { dry_run, yes }: Confirmation,
+) -> Result<Exit> {
     let config = hosts.load()?;
     if let Some(name) = names.iter().find(|name| config.node(name).is_none()) {
         fail!(Usage, "the cluster has no node {name}");
@@ -31,7 +36,9 @@ pub fn rotate(hosts: &'static dyn Hosts, names: Vec<String>, yes: bool) -> Resul
         );
     }
 
-    finish_interrupted(hosts, &config)?;
+    if !dry_run {
+        finish_interrupted(hosts, &config)?;
+    }
     let config = hosts.load()?;
     let names = if names.is_empty() {
         nodes_with_own_key(hosts, &config)?
@@ -63,8 +70,11 @@ pub fn rotate(hosts: &'static dyn Hosts, names: Vec<String>, yes: bool) -> Resul
             groups.join(", ")
         );
     }
-    if !yes {
-        let names: Vec<&str> = steps.iter().map(|(_, name)| name.as_str()).collect();
+    let names: Vec<&str> = steps.iter().map(|(_, name)| name.as_str()).collect();
+    if dry_run {
+        say!("would replace the keys of {}", names.join(", "));
+        return Ok(Exit::Done);
+    } else if !yes {
         confirm(&format!("Replace the keys of {}?", names.join(", ")))?;
     }
 

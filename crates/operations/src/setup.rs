@@ -47,7 +47,18 @@ const VOLUME: &str = "data";
 /// The facts about each host, by node name.
 type FactsByNode = BTreeMap<String, Facts>;
 
-pub fn run(args: Setup) -> Result<Exit> {
+pub fn run(mut args: Setup) -> Result<Exit> {
+    if args.nodes.is_empty() {
+        group::complete_addition(&mut args)?;
+    }
+    ensure!(
+        args.adopt
+            || args.database.is_some()
+            || !args.units.is_empty()
+            || !args.addresses.is_empty(),
+        Usage,
+        "--data needs the service that uses the directory; add --unit"
+    );
     let Setup { dry_run, yes, .. } = args;
     let options = &mut SetupOptions::new(args)?;
     pair::check_count(&options.args.pair, &options.args.nodes)?;
@@ -175,7 +186,15 @@ fn create(
             .as_ref()
             .map_or("", |migration| &migration.summary)
         + &warnings.concat();
-    if !confirmation.approve(&summary)? {
+    let is_repeat = existing.as_ref() == Some(&draft)
+        && all.values().all(|it| it.runs && !it.knows_no_primary)
+        && migration.as_ref().is_none_or(|it| it.is_committed)
+        && ports.plan().is_empty()
+        && args.copy_from.is_none()
+        && !args.adopt;
+    let is_approved = confirmation.approve(&summary)?;
+    hotspare_ui::outcome::set("changed", !is_repeat);
+    if !is_approved {
         return Ok(Exit::Done);
     }
 

@@ -3,13 +3,14 @@
 //! The node stays primary, so writes are replicated and the lease still excludes other writers. A flag file makes
 //! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
 
+use crate::pause::request_pause;
 use hotspare_bus::Unit;
 use hotspare_bus::jobs::Job;
 use hotspare_config::Group;
 use hotspare_daemon::say;
 use hotspare_ipc::unfinished::repair_path;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, gate_files};
-use hotspare_node::control::{call, into_result};
+use hotspare_node::control::call;
 use hotspare_node::node;
 use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
@@ -41,28 +42,33 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
         .collect();
     let group = select(&groups, name)?;
 
-    let flags: Vec<String> = groups.iter().filter_map(|group| read_flag(group)).collect();
-    let owns_pause = flags.iter().any(|content| content == RESUME);
+    let flag = read_flag(group);
+    let owns_pause = flag.as_deref() == Some(RESUME);
     if on {
         let plan = format!(
             "The services, addresses and mounts of group {} will stop until the repair is done.\n\
-             {} will be its primary, and failover will be paused for all groups.\n",
+             {} will be its primary, and its failover will be paused.\n",
             group.name, status.node
         );
         if (confirmation.yes && !confirmation.dry_run) || confirmation.approve(&plan)? {
-            enter(group, status.paused, owns_pause)?;
+            let was_paused = status
+                .groups
+                .iter()
+                .any(|it| it.name == group.name && it.paused);
+            enter(group, was_paused, owns_pause)?;
         }
-    } else if read_flag(group).is_some() {
+    } else if flag.is_some() {
         leave(group, owns_pause)?;
         if is_pinned(&status) {
             say!(
                 "Failover stays paused, because the primary is pinned. To end the pin, run: hotspare resume"
             );
-        } else if owns_pause && flags.len() == 1 {
-            set_paused(false)?;
+        } else if owns_pause {
+            request_pause(Some(&group.name), false)?;
         }
         say!("{} has left storage maintenance mode", group.name);
     } else {
+        hotspare_ui::outcome::note_change(false);
         say!(
             "{} is not in storage maintenance mode on this node",
             group.name
@@ -107,7 +113,7 @@ fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group> {
 }
 
 fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
-    set_paused(true)?;
+    request_pause(Some(&group.name), true)?;
     let content = if owns_pause || !was_paused {
         RESUME
     } else {
@@ -118,7 +124,7 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
         .and_then(|()| store_flag(group, Some(content))); // `reconcile` removes it from a standby.
     if let Err(failure) = acquired {
         let _ = store_flag(group, None);
-        set_paused(was_paused)?;
+        request_pause(Some(&group.name), was_paused)?;
         return Err(failure
             .prefix(format!(
                 "cannot make this node the primary of {}",
@@ -177,9 +183,9 @@ fn leave(group: &Group, owns_pause: bool) -> Result {
 }
 
 /// Forgets the repairs of which a reboot or a switchover has left only the pause.
-pub(crate) fn forget_interrupted() {
+pub(crate) fn forget_interrupted(only: Option<&String>) {
     for group in node::config().iter().flat_map(|config| &config.groups) {
-        if !flag(group).exists() {
+        if only.is_none_or(|it| *it == group.name) && !flag(group).exists() {
             let _ = std::fs::remove_file(repair_path(&group.name));
         }
     }
@@ -198,10 +204,6 @@ fn read_flag(group: &Group) -> Option<String> {
 fn store_flag(group: &Group, content: Option<&str>) -> Result {
     let _ = atomic_file::store(&repair_path(&group.name), content, 0o644); // The disk may be full.
     atomic_file::store(&flag(group), content, 0o644).writing(flag(group))
-}
-
-fn set_paused(on: bool) -> Result {
-    into_result(call(&ControlRequest::Pause { on })?).map(drop)
 }
 
 fn primary_target(group: &Group) -> String {

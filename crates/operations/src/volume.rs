@@ -8,12 +8,13 @@ mod restore;
 use hotspare_cluster::procedure::{Cluster, Plan, SshCluster};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_add;
-use hotspare_config::PATH;
+use hotspare_config::{Config, PATH};
 use hotspare_daemon::identity;
 use hotspare_node::active;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
-use hotspare_ui::args::VolumeCommand;
+use hotspare_ui::args::{Confirmation, VolumeCommand};
+use hotspare_volume_steps::{backup, backup_series};
 use std::path::Path;
 
 pub fn run(mut command: VolumeCommand) -> Result<Exit> {
@@ -23,8 +24,13 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
         hotspare_daemon::active_config::parse,
     )?
     .config;
-    if let VolumeCommand::Backup { volume, to } = &command {
-        return hotspare_volume_steps::backup::run(volume, to);
+    if let VolumeCommand::Backup {
+        volume,
+        to,
+        confirmation,
+    } = &command
+    {
+        return back_up(&config, volume, to.as_deref(), *confirmation);
     }
 
     let me = identity::this_node(&config, None).map_or_default(|me| me.name.as_str());
@@ -48,6 +54,30 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     let cluster = SshCluster::default();
     plan(&cluster, &active::text(), me, &command)?.execute(&cluster, confirmation)?;
     Ok(Exit::Done)
+}
+
+fn back_up(
+    config: &Config,
+    name: &str,
+    to: Option<&str>,
+    confirmation: Confirmation,
+) -> Result<Exit> {
+    let (_, volume) = config
+        .volume(name)
+        .context(Exit::Usage, format!("there is no volume \"{name}\""))?;
+    let settings = config.backups.get(name);
+    ensure!(
+        to.is_some() || settings.is_some(),
+        Usage,
+        "volume {name} has no directory for backups",
+        help = "Name the image with --to."
+    );
+    let proceeds = confirmation.proceeds(true, &format!("back up volume {name}"));
+    match (to, settings) {
+        (Some(to), _) if proceeds => backup::run(name, to),
+        (_, Some(settings)) if proceeds => backup_series::run(volume, settings),
+        _ => Ok(Exit::Done),
+    }
 }
 
 /// Plans a command that was given on node `me`, whose active configuration is `text`.
@@ -110,7 +140,7 @@ pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand
             overwrite,
             ..
         } => replace_disk::plan(cluster, configs, volume, node, disk.as_deref(), *overwrite),
-        VolumeCommand::Backup { .. } | VolumeCommand::Repair { .. } => {
+        VolumeCommand::List | VolumeCommand::Backup { .. } | VolumeCommand::Repair { .. } => {
             unreachable!("it runs on this node alone")
         }
     }

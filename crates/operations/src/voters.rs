@@ -20,6 +20,7 @@ use hotspare_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Hosts, NodeRequest, witness_facts};
 use hotspare_ui::args::Confirmation;
+use hotspare_ui::outcome;
 use hotspare_ui::prompt::explain_undo;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,12 @@ const RESUME: &str =
 /// Prints the voters. During a change, it exits with status 75 until this node is ready for the next stage.
 pub fn show() -> Result<Exit> {
     let config = parse(&active::text()).or_else(|_| hotspare_node::node::load(PATH.as_ref()))?;
+    outcome::set("voters", &config.voters);
+    outcome::set("generation", config.voters_generation);
+    outcome::set(
+        "stage",
+        config.unfinished_voter_change().map(|it| it.stage.as_str()),
+    );
     if config.unfinished_voter_change().is_none() {
         say!(
             "voters: {} (generation {})",
@@ -123,6 +130,7 @@ pub fn change(
     cluster.preflight(&target)?;
     let left_behind = cluster.left_behind();
     if target.is_reached(&cluster.config) && cluster.is_uniform() && left_behind.is_empty() {
+        outcome::note_change(false);
         say!("the voters already are {}", target.voters.join(", "));
         return Ok(Exit::Done);
     }
@@ -207,7 +215,13 @@ fn dismiss_former(hosts: &'static dyn Hosts, before: &Config, after: &Config) {
 }
 
 fn dismiss(hosts: &'static dyn Hosts, name: &str) {
-    match hosts.call(name, &NodeRequest::Leave { keep: Vec::new() }) {
+    match hosts.call(
+        name,
+        &NodeRequest::Leave {
+            keep: Vec::new(),
+            keeps_addresses: false,
+        },
+    ) {
         Ok(_) => say!("{name} has left the cluster"),
         Err(error) => say_error!(
             "hotspare: warning: {name} no longer votes, but hotspare is still configured there: {}",

@@ -17,4 +17,4 @@ pub mod transport;
 pub mod volume;
 
 pub use facts::{Facts, interface_for, local_networks};
-pub use message::{DrillAction, Envelope, NodeReply, NodeRequest};
+pub use message::{CommandOutput, DrillAction, Envelope, NodeReply, NodeRequest, RELAYED};

@@ -97,6 +97,10 @@ pub enum NodeRequest {
         group: String,
         to: Option<String>,
     },
+    /// Runs `hotspare` with the arguments of a command for daily operation, and returns its [`CommandOutput`].
+    Operate {
+        arguments: Vec<String>,
+    },
     /// Enables and starts hotspare.target.
     Start,
     Status,
@@ -157,6 +161,8 @@ pub enum NodeRequest {
     /// others are disabled.
     Leave {
         keep: Vec<String>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keeps_addresses: bool,
     },
 }
 
@@ -180,6 +186,7 @@ impl NodeRequest {
             // These copy or flush data, or wait for services.
             Self::Volume { .. }
             | Self::Switchover { .. }
+            | Self::Operate { .. }
             | Self::Drill { .. }
             | Self::Leave { .. } => Duration::MAX,
             Self::Session {
@@ -196,6 +203,16 @@ impl NodeRequest {
             _ => Duration::from_secs(600),
         }
     }
+}
+
+/// The variable that tells a command that it runs for another node.
+pub const RELAYED: &str = "HOTSPARE_RELAYED";
+
+#[derive(Serialize, Deserialize)]
+pub struct CommandOutput {
+    pub status: i32,
+    pub stdout: String,
+    pub stderr: String,
 }
 
 /// The result of a [`NodeRequest`].

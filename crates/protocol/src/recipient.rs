@@ -111,7 +111,10 @@ mod tests {
         let set = |keys: &str| keys.chars().map(String::from).collect();
         let requests = [
             NodeRequest::Apply,
-            NodeRequest::Leave { keep: Vec::new() },
+            NodeRequest::Leave {
+                keep: Vec::new(),
+                keeps_addresses: false,
+            },
             NodeRequest::ConfigState,
         ];
         for (case, expected, host, keys, cluster, accepted) in [

@@ -92,7 +92,10 @@ mod tests {
                 text: text(),
             },
             NodeRequest::VoterStatus,
-            NodeRequest::Leave { keep: Vec::new() },
+            NodeRequest::Leave {
+                keep: Vec::new(),
+                keeps_addresses: false,
+            },
             HostAction::Withdraw {
                 database: None,
                 units: Vec::new(),

@@ -120,6 +120,7 @@ fn assess_group<'a>(
             findings.extend(reachability::assess(&state));
             (successors, findings)
         }
+        _ if state.is_stopped() => Default::default(),
         (cut_off, _) => {
             let outage = match cut_off {
                 Some(loss) => outage::cut_off(snapshot, &state, loss),
@@ -172,7 +173,9 @@ fn assess_group<'a>(
         failover: config.failover().filter(|_| config.is_manual_pair()),
     };
     assert!(
-        assessment.grade() > Protection::Protected || !assessment.successors.is_empty(),
+        assessment.grade() > Protection::Protected
+            || assessment.state.is_stopped()
+            || !assessment.successors.is_empty(),
         "OK needs a successor"
     );
     assessment
@@ -189,6 +192,12 @@ fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Diagnosis> 
                 finding!(Footprint, "{runs}, but may not work the same on every node")
                     .because([Explanation::reported(name, &reason.text)])
                     .advise(["run `hotspare drift` to fix or accept it"])
+            } else if reason.cause == Cause::Backup {
+                finding!(Backup, "{runs}, but lacks a current backup")
+                    .because([Explanation::reported(name, &reason.text)])
+                    .advise([format!(
+                        "on {name}, fix the cause and run `hotspare volume backup VOLUME`"
+                    )])
             } else {
                 finding!(Warning, "{} on {name}: {}", state.group.name, reason.text)
             };

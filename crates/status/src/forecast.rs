@@ -19,28 +19,34 @@ pub fn predict(config: &Config, all: &[GroupState], of: &GroupState, event: &Wha
             "is in an unknown state, because this node has no quorum (see `hotspare status`)".into()
         }
         Some(primary) => {
-            let loss = Loss {
-                nodes: event
-                    .lost_nodes()
-                    .iter()
-                    .map(|name| NodeId::from_name(name))
-                    .collect(),
-                released: all
-                    .iter()
-                    .filter(|state| releases_lease(event, state))
-                    .map(|state| state.group.id)
-                    .collect(),
-                is_switchover: matches!(event, WhatIf::Switchover { .. }),
-            };
-            let outlook = &group::facts(config, all).forecast(&loss)[&of.group.id];
+            let outlook = &outlook(config, all, of, event);
             let caveats = caveats(config, of, event, outlook)
                 .into_iter()
                 .map(|text| format!("; but {text}"));
             describe(config, of, primary, event, outlook) + &caveats.collect::<String>()
         }
+        None if of.is_stopped() => "is stopped".into(),
         None => "is not running (see `hotspare status`)".into(),
     };
     format!("{}: {text}", of.group.name)
+}
+
+/// Returns what `event` would do to a group that runs.
+pub fn outlook(config: &Config, all: &[GroupState], of: &GroupState, event: &WhatIf) -> Outlook {
+    let loss = Loss {
+        nodes: event
+            .lost_nodes()
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect(),
+        released: all
+            .iter()
+            .filter(|state| releases_lease(event, state))
+            .map(|state| state.group.id)
+            .collect(),
+        is_switchover: matches!(event, WhatIf::Switchover { .. }),
+    };
+    group::facts(config, all).forecast(&loss)[&of.group.id].clone()
 }
 
 /// Lists what would delay the final primary, keep it from serving, block its writes or make it wait for an operator.
@@ -122,7 +128,7 @@ fn describe(
 ) -> String {
     let lost_nodes = event.lost_nodes();
     let primary = &current.name;
-    let asked = matches!(event, WhatIf::Switchover { group } if *group == facts.group.name);
+    let asked = matches!(event, WhatIf::Switchover { group, .. } if *group == facts.group.name);
     let restrictions = describe_restrictions(config, facts, lost_nodes, outlook);
     let fences = config.fence_votes() && lost_nodes.iter().any(|node| config.voters.contains(node));
     let data = describe_data_loss(facts, lost_nodes);
@@ -394,7 +400,9 @@ fn standby_warning(facts: &GroupState, lost_nodes: &[String], primary_name: &str
 /// Returns whether the primary releases the lease voluntarily. The last in-sync replica waits for its disk instead.
 fn releases_lease(event: &WhatIf, facts: &GroupState) -> bool {
     match event {
-        WhatIf::Fails { group } | WhatIf::Switchover { group } => *group == facts.group.name,
+        WhatIf::Fails { group, .. } | WhatIf::Switchover { group, .. } => {
+            *group == facts.group.name
+        }
         WhatIf::Stalled { node } => {
             facts.copies.len() > 1
                 && facts
@@ -482,6 +490,7 @@ mod tests {
         );
         let text = forecast(
             &WhatIf::Fails {
+                named: Default::default(),
                 group: "default".into(),
             },
             CandidateCondition::Ready,
@@ -505,6 +514,7 @@ mod tests {
     #[test]
     fn a_switchover_lists_what_stops_and_needs_a_successor() {
         let asked = WhatIf::Switchover {
+            named: Default::default(),
             group: "default".into(),
         };
         let text = forecast(&asked, CandidateCondition::Ready);

@@ -142,6 +142,15 @@ impl<'a> GroupState<'a> {
         self.with(Primary).chain(self.with(Incomplete)).next()
     }
 
+    /// Returns whether an operator has stopped the group, and no node still runs it.
+    pub fn is_stopped(&self) -> bool {
+        self.cut_off.is_none()
+            && self.reporting().any(|it| it.has(Cause::Stopped))
+            && self
+                .reporting()
+                .all(|it| matches!(it.condition, Some(Ready | Unready)))
+    }
+
     /// Returns the reachable voters according to the primary, or else to any reporting candidate.
     pub fn answering(&self) -> Option<&Vec<String>> {
         self.primary()
@@ -323,6 +332,7 @@ impl CandidateState {
 
     pub fn role(&self) -> &'static str {
         match self.condition {
+            Some(Unready) if self.has(Cause::Stopped) => "stopped",
             Some(Unready) => "not ready",
             Some(Ready) => "standby",
             Some(Primary) => "primary",

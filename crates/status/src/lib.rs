@@ -28,6 +28,7 @@ pub mod tests;
 pub mod timeline;
 pub mod verdict;
 pub mod views;
+pub mod volumes;
 
 /// Returns the `names` that `is_chosen` accepts.
 fn select(names: &[String], is_chosen: impl Fn(&String) -> bool) -> Vec<String> {

@@ -4,6 +4,7 @@ use crate::assessment::assess;
 use crate::group::GroupState;
 use crate::snapshot::Snapshot;
 use crate::verdict::Verdict;
+use crate::volumes::{self, VolumeSummary};
 use hotspare_daemon::{clock, escape_controls, print};
 use hotspare_ipc::Role;
 use hotspare_ipc::page::{LeaseState, LeaseWatch};
@@ -148,6 +149,50 @@ impl<'a> Writer<'a> {
         }
     }
 
+    fn volumes(&mut self, snapshot: &Snapshot) {
+        let all = volumes::summarize(snapshot);
+        let mut gauge = |name, help, value: fn(&VolumeSummary) -> Option<u64>| {
+            self.gauge(name, help);
+            for (it, value) in all.iter().filter_map(|it| Some((it, value(it)?))) {
+                self.sample(&[("group", it.group), ("volume", it.name)], value as f64);
+            }
+        };
+        gauge("volume_size_bytes", "Size of the volume", |it| {
+            it.size_bytes
+        });
+        gauge(
+            "volume_used_bytes",
+            "Used space of its file systems",
+            |it| it.used_bytes,
+        );
+        gauge(
+            "volume_backup_interval_seconds",
+            "Scheduled time between its backups",
+            |it| it.backup_interval_seconds,
+        );
+        gauge(
+            "volume_last_backup_timestamp_seconds",
+            "Time of its last complete backup",
+            |it| it.last_backup?.try_into().ok(),
+        );
+
+        self.gauge("volume_in_sync", "1 if the node's replica is in sync");
+        for volume in &all {
+            for (node, is_in_sync) in volume
+                .replicas
+                .iter()
+                .filter_map(|it| Some((it.node, it.in_sync?)))
+            {
+                let labels = [
+                    ("group", volume.group),
+                    ("volume", volume.name),
+                    ("node", node),
+                ];
+                self.sample(&labels, is_in_sync);
+            }
+        }
+    }
+
     fn network(&mut self, snapshot: &Snapshot, states: &[GroupState]) {
         self.gauge(
             "voter_answers",
@@ -198,6 +243,10 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict) -> String {
     };
     if config.groups.iter().any(|group| group.replica.is_some()) {
         out.replicas(snapshot, states);
+    }
+
+    if config.volumes().next().is_some() {
+        out.volumes(snapshot);
     }
 
     out.gauge("grade", "Group status: 0 OK, 1 degraded, 2 down");

@@ -49,6 +49,7 @@ pub(crate) fn ensure_replicas_are_in_sync(snapshot: &Snapshot) -> Result {
         };
         if let Some(node) = state.reporting().find(is_awaited)
             && !volumes.is_empty()
+            && !state.is_stopped()
         {
             let group = &state.group.name;
             fail!(

@@ -12,11 +12,12 @@ use hotspare_ipc::replica::PeerProgress;
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::status::volume::{self, VolumeStatus};
 use hotspare_ipc::status::voter::ClusterStatus;
+use hotspare_ipc::volume_facts::{self, VolumeFacts};
 use hotspare_ipc::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
 use hotspare_node::{active, control, node};
 use hotspare_os::failure;
 use hotspare_os::{paths, prelude::*, process, wait};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -50,6 +51,7 @@ pub struct Details {
     pub responding: BTreeSet<String>,
     /// The local replicas that answered.
     pub volumes: Vec<VolumeStatus>,
+    pub volume_facts: BTreeMap<String, VolumeFacts>,
     /// `None` if hotspare-health.service is not running.
     pub health: Option<Vec<health::Finding>>,
     /// Changes of the configuration that are not active.
@@ -166,6 +168,8 @@ impl Snapshot {
         details.volumes = volumes
             .filter_map(|volume| volume::query(&volume.name, DETAIL_TIMEOUT).ok())
             .collect();
+        let groups = snapshot.config.groups_of(&snapshot.me);
+        details.volume_facts = groups.flat_map(|it| volume_facts::read(&it.name)).collect();
         details.unfinished = hotspare_ipc::unfinished::describe_all();
 
         details.local_versions = snapshot.local_versions();

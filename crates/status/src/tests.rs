@@ -386,7 +386,7 @@ fn json_keeps_its_values() {
     report(&mut snapshot, 1).heard_ms = 9000;
     let document = &json::answers(&snapshot, &assess(&snapshot))[0];
     assert_eq!(
-        (&document["grade"], &document["word"]),
+        (&document["grade"], &document["label"]),
         (&"unprotected".into(), &"DEGRADED".into())
     );
     let cells = ["node", "display", "votes"];

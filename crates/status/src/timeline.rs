@@ -101,7 +101,7 @@ pub struct Timeline {
     pub out_ms: Option<u64>,
     /// Time until the first response to a client, if there was one within a minute.
     pub answered_ms: Option<u64>,
-    #[serde(rename = "moments")]
+    #[serde(rename = "events")]
     pub timeline_events: Vec<TimelineEvent>,
     /// Nodes whose journal could not be read.
     pub away: Vec<String>,

@@ -55,7 +55,7 @@ problems! {
     Unprotected: PrimaryUnreachable,
         PartlyUnreachable, Paused, AddressConflict, PrimaryUnhealthy, Resync, NoStandby, StandbyUnhealthy,
         QuorumAtRisk, TooFewVoters, NoMajority, NoRoom, FenceDevice, SlowVoter, OneReplica, DaemonMissing, DuplicateNode,
-        ConfigUnknown, Footprint, WitnessUnhealthy, StateUnknown;
+        ConfigUnknown, Footprint, Backup, WitnessUnhealthy, StateUnknown;
     Protected: Pending, WritesWaiting, LinksUnknown, Override, Warning;
 }
 
@@ -184,6 +184,7 @@ impl Assessment<'_> {
 
     pub fn word(&self) -> &'static str {
         match self.faults().next().map(|worst| (worst.cause, worst.grade)) {
+            None if self.state.is_stopped() => "STOPPED",
             None => "OK",
             Some((DiagnosisKind::CutOff, _)) => "CUT OFF",
             Some((DiagnosisKind::Paused, _)) => "PAUSED",
@@ -195,6 +196,11 @@ impl Assessment<'_> {
     pub fn headline(&self) -> String {
         if let Some(worst) = self.faults().next() {
             return worst.text.clone();
+        } else if self.state.is_stopped() {
+            let name = self.name();
+            return format!(
+                "an operator has stopped {name}; to start it, run `hotspare start {name}`"
+            );
         }
 
         let mode = match self.failover {
@@ -245,7 +251,7 @@ impl Assessment<'_> {
 }
 
 /// The verdict on the cluster, as seen from one node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Verdict<'a> {
     pub groups: Vec<Assessment<'a>>,
     /// The findings that belong to no single group. Each group also lists those that are faults.

@@ -5,6 +5,9 @@ mod config;
 mod help;
 #[path = "args/service.rs"]
 mod service;
+#[cfg(test)]
+#[path = "args/tests.rs"]
+mod tests;
 #[path = "args/volume.rs"]
 mod volume;
 
@@ -26,6 +29,9 @@ use std::time::Duration;
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
+    /// Print JSON. After a command that changes something, the key `changed` says whether it has.
+    #[arg(long, global = true)]
+    pub json: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -44,12 +50,8 @@ pub enum Command {
         /// Overwrite newer revisions, and ignore missing units, missing interfaces and blocked ports.
         #[arg(long)]
         force: bool,
-        /// Show the plan without changing anything.
-        #[arg(long)]
-        dry_run: bool,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// List, compare and restore configuration revisions.
     #[command(subcommand)]
@@ -73,9 +75,8 @@ pub enum Command {
         /// Nodes whose keys to replace [default: all].
         #[arg(value_name = "NODE")]
         nodes: Vec<String>,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Add a node to the cluster.
     ///
@@ -83,17 +84,15 @@ pub enum Command {
     AddNode {
         /// Node name or ssh destination.
         node: String,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Remove a non-voting node from the cluster.
     RemoveNode {
         /// Name of the node.
         node: String,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Replace a node with a new machine of the same name.
     ///
@@ -104,18 +103,19 @@ pub enum Command {
         /// Also copy the services' files from this node, align the ids and rebuild the replicas.
         #[arg(long, value_name = "NODE")]
         copy_from: Option<String>,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Dissolve the cluster and keep its services running.
     ///
     /// Each service continues as an ordinary service on its current primary. Every node keeps the configuration in
     /// /etc/hotspare/cluster.kdl.backup.
     Dissolve {
-        /// Do not ask for confirmation.
+        /// Keep each service's addresses on its node, also after a reboot.
         #[arg(long)]
-        yes: bool,
+        keep_address: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Return the data to this machine before hotspare is disabled.
     ///
@@ -123,9 +123,8 @@ pub enum Command {
     /// directories and releases their units here. The services start again once this node has a configuration without
     /// hotspare. On other distributions than NixOS, use `hotspare volume remove` and `hotspare dissolve`.
     Export {
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Install units and man pages after `cargo install`.
     ///
@@ -134,6 +133,8 @@ pub enum Command {
         /// Uninstall. The configuration and state are kept.
         #[arg(long)]
         remove: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Handle one request from a cluster-wide command.
     #[command(hide = true)]
@@ -159,6 +160,8 @@ pub enum Command {
         /// Replace an existing key.
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Show the state of the cluster.
     ///
@@ -202,10 +205,24 @@ pub enum Command {
     Switchover {
         #[arg(default_value = "default")]
         group: String,
+        #[command(flatten)]
+        named: GroupOption,
         /// New primary [default: this node, or the best standby if this node is primary].
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
+    /// Stop a group on all nodes.
+    ///
+    /// It stays stopped, even after a reboot, until `hotspare start`.
+    Stop(GroupCommand),
+    /// Start a group that `hotspare stop` has stopped.
+    ///
+    /// It starts on its last primary if that is eligible.
+    Start(GroupCommand),
+    /// Stop a group and start it again on the same node.
+    Restart(GroupCommand),
     /// Apply the configuration on this node.
     ///
     /// Running groups follow the change without a switchover, and `hotspare status` shows what it still waits for. A
@@ -221,6 +238,9 @@ pub enum Command {
         /// Leave it to the caller to reload systemd and the daemons (the NixOS module).
         #[arg(long, hide = true, conflicts_with = "dry_run")]
         no_reload: bool,
+        /// Has no effect, because this command does not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Show the health of this node.
     ///
@@ -277,25 +297,47 @@ pub enum Command {
     ///
     /// Applies to all candidates and persists across reboots. Primaries keep their leases.
     Pause {
+        /// The group [default: all].
+        group: Option<String>,
+        #[command(flatten)]
+        named: GroupOption,
         /// Also keep the primaries running without quorum, for work on the network or the witness.
-        #[arg(long)]
+        #[arg(long, conflicts_with_all = ["group", "group_option"])]
         pin: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Resume automatic failover.
-    Resume,
+    Resume {
+        /// The group [default: all].
+        group: Option<String>,
+        #[command(flatten)]
+        named: GroupOption,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Remove the warnings about unfinished commands from the status.
-    Dismiss,
-    /// Put this node into maintenance.
+    Dismiss(Confirmation),
+    /// Put a node into maintenance.
     ///
     /// Its groups are switched over first. The node still votes, but cannot become primary until `hotspare back`, even
     /// after a reboot. The command warns if shutting the node down would stop a service.
     Out {
+        /// The node [default: this one].
+        node: Option<String>,
         /// Change nothing; print a warning and exit with status 1 if shutting this node down would stop a service.
         #[arg(long)]
         check: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
-    /// Return this node from maintenance.
-    Back,
+    /// Return a node from maintenance.
+    Back {
+        /// The node [default: this one].
+        node: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Predict the effect of a failure.
     ///
     /// Simulates the daemons' rules to show the new primary, the units that stop and start, the outage and the effect
@@ -318,7 +360,7 @@ pub enum Command {
     /// Run a group on each standby, then switch back.
     ///
     /// Exits with status 1 if the group does not start there, listens on other ports or creates new data directories.
-    Rehearse(Rehearse),
+    Rehearse(GroupCommand),
     /// Serve org.hotspare.Control1 on the system bus (hotspare-control.service).
     #[command(hide = true)]
     ControlBus,
@@ -368,6 +410,8 @@ pub enum Command {
     Timeline {
         #[arg(default_value = "default")]
         group: String,
+        #[command(flatten)]
+        named: GroupOption,
         /// Show the failover that started this epoch [default: the most recent one].
         #[arg(long, value_name = "N")]
         epoch: Option<u64>,
@@ -398,11 +442,33 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Returns whether it changes something, or would without `--dry-run`.
+    #[must_use]
+    pub fn is_change(&self) -> bool {
+        use Command::*;
+        match self {
+            Setup(_) | Push { .. } | Apply { .. } | Force(_) | Dismiss(_) | Rehearse(_) => true,
+            RotateKey { .. } | AddNode { .. } | RemoveNode { .. } | ReplaceNode { .. } => true,
+            Dissolve { .. } | Export { .. } | Install { .. } | Keygen { .. } => true,
+            Switchover { .. } | Stop(_) | Start(_) | Restart(_) => true,
+            Pause { .. } | Resume { .. } | Back { .. } => true,
+            Out { check, .. } => !check,
+            Voters { nodes, .. } => !nodes.is_empty(),
+            Config(it) => !matches!(it, ConfigCommand::List | ConfigCommand::Diff { .. }),
+            Volume { command, .. } => !matches!(command, None | Some(VolumeCommand::List)),
+            Drift(it) => it.accept || it.copy_from.is_some(),
+            _ => false,
+        }
+    }
+}
+
 #[derive(Debug, clap::Args)]
 pub struct Setup {
     /// All nodes, including this one, as ssh destinations such as alpha or admin@192.0.2.2. Each node is named
-    /// after its host name. Nodes that have the units become candidates, and the others become witnesses.
-    #[arg(value_name = "NODE", required = true, num_args = 1..)]
+    /// after its host name. Nodes that have the units become candidates, and the others become witnesses. To add to a
+    /// cluster, omit them and name only the addition.
+    #[arg(value_name = "NODE")]
     pub nodes: Vec<String>,
     /// Floating address of the service, for example 192.0.2.10/24.
     #[arg(id = "address", long = "address", value_name = "ADDRESS/PREFIX")]
@@ -416,7 +482,7 @@ pub struct Setup {
     pub attach: Option<String>,
     /// Unit to make highly available, for example nginx.service. Repeat in start order. Given the main unit of an
     /// application, the command proposes the other units and the directories.
-    #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database", "adopt"])]
+    #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database", "adopt", "data"])]
     pub units: Vec<String>,
     /// Directory, unit or unlogged table that is not replicated, although the application seems to need it. The
     /// command refuses to leave other data behind.
@@ -533,6 +599,8 @@ pub struct Drill {
     pub what: Option<Fault>,
     #[arg(default_value = "default")]
     pub group: String,
+    #[command(flatten)]
+    pub named: GroupOption,
     /// Endpoint to poll [default: the target of the group's probes, or its address and listening port].
     #[arg(long, value_name = "URL|ADDRESS:PORT")]
     pub client: Option<String>,
@@ -585,11 +653,15 @@ pub enum WhatIf {
     Switchover {
         #[arg(default_value = "default")]
         group: String,
+        #[command(flatten)]
+        named: GroupOption,
     },
     /// A service of this group fails permanently on the primary.
     Fails {
         #[arg(default_value = "default")]
         group: String,
+        #[command(flatten)]
+        named: GroupOption,
     },
 }
 

@@ -5,5 +5,6 @@ pub mod color;
 pub mod detail;
 pub mod diff;
 pub mod format;
+pub mod outcome;
 pub mod progress;
 pub mod prompt;

@@ -73,8 +73,25 @@ pub fn confirm(question: &str) -> Result {
 }
 
 impl Confirmation {
+    pub const YES: Confirmation = Confirmation {
+        dry_run: false,
+        yes: true,
+    };
+
+    /// Returns whether to do what `action` describes, for a command that asks no question.
+    pub fn proceeds(self, is_change: bool, action: &str) -> bool {
+        crate::outcome::note_change(is_change);
+        if !is_change {
+            print(format!("no need to {action}\n"));
+        } else if self.dry_run {
+            print(format!("would {action}\n"));
+        }
+        is_change && !self.dry_run
+    }
+
     /// Prints `plan` and returns whether to carry it out. Fails if the user declines.
     pub fn approve(self, plan: &str) -> Result<bool> {
+        crate::outcome::note_change(true);
         print(plan);
         if !self.dry_run && !self.yes {
             reveal(plan);

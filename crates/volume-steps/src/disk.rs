@@ -7,7 +7,6 @@ use hotspare_backing::offline;
 use hotspare_bus::jobs::Job;
 use hotspare_checks::locations::resolve;
 use hotspare_daemon::say;
-use hotspare_ipc::status::volume::VolumeStatus;
 use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};
 use hotspare_protocol::volume::{DiskFacts, MigrationRole};
@@ -336,13 +335,7 @@ pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result {
 /// Grows the volume to the size of its smallest backing, then its file system.
 pub fn resize(local: &LocalVolume) -> Result<u64> {
     let name = &local.volume.name;
-    let status = || -> Result<VolumeStatus> {
-        let text = process::run("hotspare-replicate", &["status", name, "--json"])?;
-        serde_json::from_str(&text).context(
-            Exit::Protocol,
-            "cannot parse the output of hotspare-replicate",
-        )
-    };
+    let status = || hotspare_node::control::volume_status(name);
 
     let before = status()?;
     // An interrupted run may have grown the volume to the size of another node's disk, but not its file system.

@@ -2,6 +2,7 @@
 
 mod accounts;
 pub mod backup;
+pub mod backup_series;
 mod comparison;
 mod context;
 pub mod directories;
@@ -130,7 +131,8 @@ fn state(local: &LocalVolume) -> VolumeState {
         migration: local.marker().map(|marker| marker.role),
         restoring: local.restoring(),
         repairing: hotspare_ipc::gate_files::file(&local.group.name, "maintenance").exists(),
-        paused: status.as_ref().is_some_and(|status| status.paused),
+        paused: (status.iter().flat_map(|it| &it.groups))
+            .any(|it| it.name == local.group.name && (it.paused || it.is_stopped)),
         group: status.and_then(|status| {
             status
                 .groups

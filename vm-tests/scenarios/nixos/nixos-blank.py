@@ -45,7 +45,7 @@ with subtest("a reinstalled first candidate creates nothing, although the voters
         node.crash()
     for node in nodes:
         node.start()
-    beta.wait_until_succeeds("hotspare-replicate status data --json | grep -E '\"whole\": ?true'")
+    beta.wait_until_succeeds("hotspare-replicate status data --json | grep -E '\"consistent\": ?true'")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep '(quorum)'")
     assert_alpha_waits("beta has the data")
 

@@ -18,7 +18,7 @@ with subtest("the second copy comes over a slow line"):
         line = "DEGRADED one replica in sync, resync at [0-9]+ %, [0-9.]+ (s|min|h) left: default runs on alpha"
         log.info(node.wait_until_succeeds(f"(hotspare status --check || true) | grep -E '{line}'", timeout=60).strip())
     (answer,) = json.loads(beta.succeed("hotspare status --json"))["answers"]
-    assert answer["next"].startswith("wait for beta to resync"), answer
+    assert answer["action"].startswith("wait for beta to resync"), answer
     beta.wait_until_succeeds(f"hotspare status --json | jq -e '.answers[0].catching_up.percent > {answer['catching_up']['percent']}'")
     assert "only alpha has all acknowledged writes" in witness.succeed("hotspare what-if lost alpha")
     assert "alpha would wait for its disk" in witness.succeed("hotspare what-if stalled alpha")

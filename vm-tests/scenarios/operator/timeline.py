@@ -24,7 +24,7 @@ with subtest("the witness tells the same when all are there, and a client agrees
     story = json.loads(witness.succeed("hotspare timeline --json --html /root/story.html", timeout=60))
     log.info(f"a client saw an outage of {seen['outage_ms']} ms; by the journals the first answer came after {story['answered_ms']} ms, and everything was up after {story['out_ms']} ms")
     t.assertEqual((story["from"], story["to"], story["away"]), ("alpha", "beta", []))
-    whats = [moment["what"] for moment in story["moments"]]
+    whats = [moment["what"] for moment in story["events"]]
     for word in ("last sign of life", "alpha stopped renewing", "holds the lease", "nginx.service has started", "claimed", "first response sent to a client", "everything is up"):
         assert any(word in what for what in whats), (word, whats)
     assert story["granted_ms"] < story["answered_ms"], story

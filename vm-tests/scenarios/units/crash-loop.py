@@ -20,7 +20,7 @@ for name, units in (LOOPS | OTHERS).items():
     add_group((alpha, beta, witness), name, units)
 start_all()
 for name in [*LOOPS, "once", "worker"]:
-    alpha.wait_until_succeeds(f"hotspare status --json | jq -e '.answers[] | select(.group == \"{name}\") | .word == \"OK\"'", timeout=60)
+    alpha.wait_until_succeeds(f"hotspare status --json | jq -e '.answers[] | select(.group == \"{name}\") | .label == \"OK\"'", timeout=60)
 
 alpha.succeed(f"touch /run/broken; systemctl kill -s KILL --kill-whom=main once {' '.join(LOOPS)}")
 seen = observe(alpha, 35)

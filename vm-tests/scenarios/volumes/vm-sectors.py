@@ -58,7 +58,7 @@ with subtest("on the node with other disks"):
 
 with subtest("a copy that is made anew learns them from that one"):
     alpha.succeed("systemctl stop hotspare-replicate@told; hotspare-replicate create told --again; systemctl start hotspare-replicate@told", timeout=SLOW)
-    alpha.wait_until_succeeds("hotspare-replicate status told --json | jq -e .whole", timeout=SLOW)
+    alpha.wait_until_succeeds("hotspare-replicate status told --json | jq -e .consistent", timeout=SLOW)
     wait_equal(beta, alpha, volume="told", timeout=SLOW)
     beta.succeed("hotspare switchover", timeout=SLOW)
     looks_as_it_began(alpha, beta)

@@ -12,11 +12,11 @@ FLUSHED_EVERY, UNDER_WAY = 200, 16  # of lab-volume
 
 def wait_follows(node) -> dict:
     """The copy on witness follows, by the word of `node`, which leads."""
-    want = "[.copies[] | select(.node == \"witness\" and .joined and .behind)] | length == 1"
+    want = "[.copies[] | select(.node == \"witness\" and .up_to_date and .lag)] | length == 1"
     node.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e '{want}'", timeout=60)
     said = json.loads(node.succeed("hotspare-replicate status data --json"))
     [copy] = [copy for copy in said["copies"] if copy["node"] == "witness"]
-    assert copy["counts"] is False, copy
+    assert copy["in_sync"] is False, copy
     return copy
 
 
@@ -28,7 +28,7 @@ def allow_behind(mebibytes: int) -> None:
     """The primary alone judges by it. One MiB is what the writer does in the blink of an eye: a healthy copy is left behind then, too."""
     alpha.copy_text(FILE, text.replace("256MiB", f"{mebibytes}MiB"))
     alpha.succeed("hotspare apply")
-    alpha.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e 'any(.copies[]; .joined and .behind.bytes_most == {mebibytes << 20})'", timeout=60)
+    alpha.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e 'any(.copies[]; .up_to_date and .lag.bytes_max == {mebibytes << 20})'", timeout=60)
     wait_equal(alpha, beta, ready=False)
 
 
@@ -47,7 +47,7 @@ with subtest("a third candidate far away: it gets everything, follows, and does 
     beta.succeed("hotspare apply")
     alpha.succeed("hotspare apply")
     copy = wait_follows(alpha)
-    t.assertEqual((copy["behind"]["bytes_most"], copy["behind"]["milliseconds_most"]), (256 << 20, 20000))
+    t.assertEqual((copy["lag"]["bytes_max"], copy["lag"]["milliseconds_max"]), (256 << 20, 20000))
     wait_equal(alpha, beta)
     alpha.wait_until_succeeds("hotspare-replicate status data | grep -A1 'witness: streaming, out of sync' | grep 'limit: 268435456 bytes, 20000 ms'")
     wait_writes(alpha)
@@ -56,7 +56,7 @@ with subtest("the way to it is cut: nobody waits, it is missed once, and it foll
     news = "journalctl -o cat --cursor-file=/tmp/told -u hotspare-replicate@data"
     alpha.succeed(f"{news} > /dev/null")
     alpha.succeed("ip route add unreachable 192.0.2.4; ip route add unreachable 198.51.100.4")
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '[.copies[] | select(.node == \"witness\" and .joined)] | length == 0'")
+    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '[.copies[] | select(.node == \"witness\" and .up_to_date)] | length == 0'")
     wait_writes(alpha)
     t.assertEqual(journal(alpha, "waiting for the replica on witness"), "")
     alpha.wait_until_succeeds("test $(journalctl -o cat -u hotspare-replicate@data | grep -c '^cannot connect to the replica at.*No route') -ge 2")

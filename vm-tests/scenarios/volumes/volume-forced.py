@@ -5,7 +5,7 @@ from volumes import make_copies, wait_writes
 
 FILE = "/etc/hotspare/cluster.kdl"
 ACTIVE = "/run/hotspare-config/active"
-EQUAL = '[.copies[] | select(.joined and .counts)] | length == 1'
+EQUAL = '[.copies[] | select(.up_to_date and .in_sync)] | length == 1'
 OTHER_GROUP = 'group "other" { candidates "beta" "alpha"; outage-budget "4s"; unit "other.service"; }\n'
 
 make_copies(alpha, beta)

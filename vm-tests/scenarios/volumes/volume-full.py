@@ -50,7 +50,7 @@ with subtest("its daemon is killed, and the role handed over and back"):
     wait_equal(alpha, beta)
 
 with subtest("it loses its power, and gets what differs and not everything"):
-    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.after_a_crash < 20000000'", timeout=60)
+    alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.dirty_bytes < 20000000'", timeout=60)
     before = wait_writes(alpha)
     alpha.crash()
     beta.wait_for_unit("cluster-up.service", timeout=60)

@@ -36,7 +36,7 @@ with subtest("the only copy that counts goes back to its first day: it doesn't l
     alpha.succeed(f"cp {IMAGE} /root/last.img; cp /root/first.img {IMAGE}; systemctl start hotspare-replicate@data cluster-standby.target")
     beta.succeed("systemctl start hotspare-replicate@data")
     alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'cannot promote .* was rolled back'")
-    beta.succeed("hotspare volume status data --json | jq -e '.whole and .epoch == 1'")
+    beta.succeed("hotspare volume status data --json | jq -e '.consistent and .epoch == 1'")
     alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")
     alpha.succeed(f"systemctl stop hotspare-replicate@data; cp /root/last.img {IMAGE}; systemctl reset-failed; systemctl start hotspare-replicate@data")
     alpha.wait_until_succeeds("hotspare switchover --to alpha")

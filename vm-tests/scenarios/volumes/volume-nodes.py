@@ -46,7 +46,7 @@ with subtest("add-node refuses a backing with data, and otherwise returns when t
     refuse(alpha, "hotspare add-node cloud", "is not empty")
     cloud.succeed(f"grep -x precious {IMAGE}; rm {IMAGE}")
     run(alpha, "hotspare add-node cloud")
-    alpha.succeed("hotspare volume status data --json | jq -e 'any(.copies[]; .node == \"cloud\" and .counts)'")
+    alpha.succeed("hotspare volume status data --json | jq -e 'any(.copies[]; .node == \"cloud\" and .in_sync)'")
     wait_in_sync(alpha, cloud)
     t.assertEqual(alpha.get_unit_property("writer.service", "InvocationID"), writer)
     with_cloud = alpha.succeed(f"cat {FILE}")

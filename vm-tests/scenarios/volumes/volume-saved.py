@@ -5,7 +5,7 @@ from data_site import BACKING, DATA, DataSite, run
 
 SAVED = "hotspare volume saved data"
 STATE = "/var/lib/hotspare-replicate"
-IN_SYNC = "hotspare volume status data --json | jq -e '.copies[0] | .joined and .counts'"
+IN_SYNC = "hotspare volume status data --json | jq -e '.copies[0] | .up_to_date and .in_sync'"
 
 
 def wait_for_report(node, text):

@@ -44,7 +44,7 @@ with subtest("the primary loses its power while it writes to both"):
 with subtest("one copy of the standby is away: the node does not count, its other copy stays equal, and nobody waits"):
     beta.succeed("systemctl stop hotspare-replicate@log")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync     alpha$'")
-    alpha.succeed("hotspare-replicate status data --json | jq -e '.copies[] | select(.node == \"beta\" and .joined and (.counts | not))'")
+    alpha.succeed("hotspare-replicate status data --json | jq -e '.copies[] | select(.node == \"beta\" and .up_to_date and (.in_sync | not))'")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'not eligible: its replica is unusable (hotspare volume status log;'")
     before = more(alpha)
     log.info(alpha.fail("hotspare switchover 2>&1").strip())

@@ -72,7 +72,7 @@ with subtest("the bus says how the copies are, by the interface that is committe
 
 with subtest("what nobody writes to is not copied again after a crash"):
     for node in (alpha, beta):
-        node.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.after_a_crash < 20000000'", timeout=60)
+        node.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.dirty_bytes < 20000000'", timeout=60)
 
 with subtest("the primary loses its power: everything that it acknowledged is there"):
     before = wait_writes(beta)

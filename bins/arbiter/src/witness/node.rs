@@ -295,7 +295,10 @@ mod tests {
             };
             [
                 NodeRequest::Lock,
-                NodeRequest::Leave { keep: Vec::new() },
+                NodeRequest::Leave {
+                    keep: Vec::new(),
+                    keeps_addresses: false,
+                },
                 NodeRequest::Apply,
             ]
             .map(|request| verify(&recipient, Some(&request), &file, &[&key_file]).is_ok())

@@ -6,7 +6,7 @@ use hotspare_daemon::{active_config, permissions};
 use hotspare_daemon::{say, say_error};
 use hotspare_node::active;
 use hotspare_os::prelude::*;
-use hotspare_ui::format;
+use hotspare_ui::{format, outcome};
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -15,6 +15,7 @@ pub fn check(file: &Path) -> Result<Exit> {
     let config = match hotspare_config::load(file) {
         Err(hotspare_config::LoadError::Invalid(problems)) => {
             hotspare_daemon::print_error(problems.render(std::io::stderr().is_terminal()));
+            outcome::set("error", problems.render(false));
             return Ok(Exit::Config);
         }
         result => result?,
@@ -36,6 +37,10 @@ pub fn check(file: &Path) -> Result<Exit> {
         .iter()
         .map(|group| group.name.as_str())
         .collect();
+    outcome::set("cluster", &config.cluster);
+    outcome::set("voters", &config.voters);
+    outcome::set("groups", &groups);
+    outcome::set("notes", [""; 0]);
     say!(
         "{}: valid; cluster {}, {} nodes, {} voters, groups: {}",
         file.display(),
@@ -71,6 +76,7 @@ pub fn check(file: &Path) -> Result<Exit> {
 fn print_notes(notes: impl IntoIterator<Item = String>) {
     for note in notes {
         say!("note: {note}");
+        outcome::push("notes", note.into());
     }
 }
 

@@ -11,7 +11,9 @@ use hotspare_os::prelude::*;
 use hotspare_remote::{Node, Ssh};
 use hotspare_ui::args::{ConfigCommand, Confirmation};
 use hotspare_ui::diff::difference;
+use hotspare_ui::outcome;
 use kdl::KdlDocument;
+use serde_json::json;
 
 pub fn run(command: ConfigCommand) -> Result<Exit> {
     let host = identity::host_name()?;
@@ -41,10 +43,9 @@ pub fn run(command: ConfigCommand) -> Result<Exit> {
     match command {
         ConfigCommand::List => list(&local),
         ConfigCommand::Diff { from, to } => {
-            print(difference(
-                &text_of(from)?,
-                &text_of(to.or(local.number()))?,
-            ));
+            let changes = difference(&text_of(from)?, &text_of(to.or(local.number()))?);
+            outcome::set("diff", &changes);
+            print(changes);
             Ok(Exit::Done)
         }
         ConfigCommand::Rollback {
@@ -86,6 +87,8 @@ fn list(local: &ConfigState) -> Result<Exit> {
             it.as_ref().is_some_and(|it| it.digest == revision.digest)
         });
         let names: Vec<String> = nodes.map(|(name, _)| name).collect();
+        let entry = json!({"number": revision.number, "time": revision.time, "active_on": names});
+        outcome::push("revisions", entry);
         let time = jiff::Timestamp::from_second(revision.time.cast_signed()).unwrap_or_default();
         let time = time
             .to_zoned_datetime(jiff::tz::TimeZone::system())

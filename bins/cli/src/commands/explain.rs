@@ -15,6 +15,15 @@ pub fn explain(config: &Config) -> String {
     for group in &config.groups {
         let table = group.timetable;
         let budget = ms(group.outage_budget);
+        let times = serde_json::json!({
+            "name": group.name,
+            "outage_budget_ms": group.outage_budget.as_millis(),
+            "lease_ms": table.lease.as_millis(),
+            "address_removal_ms": table.begin_stop().as_millis(),
+            "kill_ms": table.kill().as_millis(),
+            "reboot_ms": table.self_fence().as_millis(),
+        });
+        hotspare_ui::outcome::push("groups", times);
         let _ = writeln!(
             text,
             "{}: outage budget {budget}, so the lease is {}",

@@ -4,6 +4,7 @@
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
+use hotspare_ui::args::Confirmation;
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -23,7 +24,17 @@ const WITHOUT_DPKG: &str =
     "alias deb-systemd-invoke=systemctl deb-systemd-helper=systemctl\n. \"./$0\"";
 
 /// Installs everything under /usr, or removes it.
-pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit> {
+pub fn install(files: EmbeddedFiles, remove: bool, confirmation: Confirmation) -> Result<Exit> {
+    if !confirmation.proceeds(
+        true,
+        if remove {
+            "uninstall hotspare"
+        } else {
+            "install hotspare in /usr"
+        },
+    ) {
+        return Ok(Exit::Done);
+    }
     let program = process::current_exe()?;
     let from = program.parent().unwrap_or(Path::new("/"));
     let source = UnpackedFiles::new(files).context(Exit::CantCreate, "cannot unpack the files")?;

@@ -4,17 +4,23 @@ use hotspare_daemon::identity;
 use hotspare_daemon::say_error;
 use hotspare_node::key::write;
 use hotspare_os::prelude::*;
+use hotspare_ui::{args::Confirmation, outcome};
 use hotspare_wire::Key;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-pub fn keygen(out: &Path, force: bool) -> Result<Exit> {
+pub fn keygen(out: &Path, force: bool, confirmation: Confirmation) -> Result<Exit> {
     let shown = out.display();
     if !force {
         ensure_absent(out)?;
     }
 
+    if !confirmation.proceeds(true, &format!("write a new key to {shown}")) {
+        return Ok(Exit::Done);
+    }
+
     let (private, public) = identity::format_key(&Key::generate());
+    outcome::set("public_key", &public);
     write(out, &private).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => failure!(
             NoPerm,

@@ -3,9 +3,10 @@
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_status::assessment::{assess, unknown_config};
-use hotspare_status::forecast::predict;
+use hotspare_status::forecast::{outlook, predict};
 use hotspare_status::snapshot::Snapshot;
-use hotspare_ui::args::WhatIf;
+use hotspare_ui::{args::WhatIf, outcome};
+use serde_json::json;
 
 /// Prints the predicted effect of `event` on each group.
 pub fn what_if(event: &WhatIf) -> Result<Exit> {
@@ -39,7 +40,7 @@ pub fn what_if(event: &WhatIf) -> Result<Exit> {
     {
         return Err(Failure::new(Exit::Unavailable, &unknown.text));
     }
-    if let WhatIf::Fails { group } | WhatIf::Switchover { group } = event
+    if let WhatIf::Fails { group, .. } | WhatIf::Switchover { group, .. } = event
         && !snapshot
             .groups()
             .iter()
@@ -50,7 +51,16 @@ pub fn what_if(event: &WhatIf) -> Result<Exit> {
 
     let facts = snapshot.groups();
     for group in &facts {
-        say!("{}", predict(&snapshot.config, &facts, group, event));
+        let config = &snapshot.config;
+        let text = predict(config, &facts, group, event);
+        let runs = group.primary().filter(|_| group.cut_off.is_none());
+        let primary = runs.and_then(|_| outlook(config, &facts, group, event).primary);
+        let primary = primary.map(|it| config.node_name(it));
+        outcome::push(
+            "groups",
+            json!({"name": group.group.name, "primary": primary, "text": text}),
+        );
+        say!("{text}");
     }
     Ok(Exit::Done)
 }

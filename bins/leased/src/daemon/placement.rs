@@ -74,7 +74,7 @@ impl Daemon {
                 .map(|run| usize::from(run.keep_place()))
                 .sum();
             for run in self.groups.values_mut() {
-                used += usize::from((used < room || is_paused) && run.take_place());
+                used += usize::from((used < room || run.paused()) && run.take_place());
             }
         }
     }

@@ -58,7 +58,13 @@ impl Daemon {
             )),
             Request::Pause { on } => {
                 self.update_all(out, |_| [Input::Pause(on)]);
-                client.done(if on { "paused" } else { "resumed" });
+                client.done("noted");
+            }
+            Request::PauseGroup { group, on } => {
+                self.note(&group, client, out, |_| Some(Input::Pause(on)))
+            }
+            Request::Stop { group, on } => {
+                self.note(&group, client, out, |_| Some(Input::Stop(on)))
             }
             Request::Pin => {
                 self.update_all(out, |_| [Input::Pin]);
@@ -66,11 +72,7 @@ impl Daemon {
             }
             Request::Out { on } => {
                 self.update_all(out, |run| [run.set_out(on)]);
-                client.done(if on {
-                    "out"
-                } else {
-                    "maintenance ended: this node is a standby again"
-                });
+                client.done("noted");
             }
             Request::Fence { node } => self.on_fence_started(client, &node, out),
             Request::Fenced { proof } => {

@@ -267,6 +267,11 @@ impl GroupDriver {
         let mut reasons = Vec::new();
         let has = |cause| lease_causes(status).any(|found| found == cause);
 
+        if has(Cause::Stopped) {
+            let command = format!("hotspare start {}", self.config.name);
+            reasons
+                .push(Reason::new(Cause::Stopped, "the group is stopped").with_command(&command));
+        }
         if has(Cause::Paused) {
             reasons.push(Reason::new(Cause::Paused, "automatic failover is paused"));
         }

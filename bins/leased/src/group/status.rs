@@ -168,6 +168,7 @@ impl GroupDriver {
             summary,
             stopping: self.handover_progress(),
             paused: status.paused,
+            is_stopped: status.is_stopped,
             pin: self.pin_summary(config),
             depends_on: self.depends_on(config),
         }

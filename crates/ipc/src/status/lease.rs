@@ -28,16 +28,18 @@ pub struct NodeStatus {
     pub voter_changes: BTreeMap<String, super::voter_changes::ChangeReport>,
 }
 
-/// The state of a node's fence devices.
+/// The state of a node's fence devices. During an upgrade, the lease client can still use the keys of 0.7.0.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FenceStatus {
     pub node: String,
     /// A fence action is requested or in progress.
-    #[serde(rename = "shooting")]
+    #[serde(alias = "shooting")]
     pub in_progress: bool,
     /// Seconds since the last test; `None` if there was none since boot.
+    #[serde(rename = "tested_seconds_ago", alias = "tried_s")]
     pub tried_s: Option<u64>,
     /// The errors found by that test.
+    #[serde(rename = "errors", alias = "wrong")]
     pub wrong: Vec<String>,
 }
 
@@ -93,6 +95,9 @@ pub struct GroupStatus {
     /// Automatic failover of this group is paused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    /// An operator has stopped the group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopped: bool,
     /// Present while the pause asks for a pin, or this node has a promise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pin: Option<PinSummary>,

@@ -10,7 +10,7 @@ use std::panic::{catch_unwind, resume_unwind};
 
 type Command = fn(&'static dyn Hosts) -> Result<Exit>;
 
-const ADD: Command = |hosts| members::add(hosts, "gamma", true);
+const ADD: Command = |hosts| members::add(hosts, "gamma", hotspare_ui::args::Confirmation::YES);
 
 fn run(world: &mut World, node: &'static str, command: Command) -> Result<Exit> {
     world.steps = 0;
@@ -93,7 +93,7 @@ fn remove_node_can_be_repeated() {
     run(&mut world, "alpha", ADD).unwrap();
     interrupt_every_step(
         &world,
-        |hosts| members::remove(hosts, "gamma", true),
+        |hosts| members::remove(hosts, "gamma", hotspare_ui::args::Confirmation::YES),
         &["alpha", "beta", "witness"],
     );
 }
@@ -104,7 +104,7 @@ fn replace_node_can_be_repeated() {
     world.reinstall("beta");
     interrupt_every_step(
         &world,
-        |hosts| members::replace(hosts, "beta", None, true),
+        |hosts| members::replace(hosts, "beta", None, hotspare_ui::args::Confirmation::YES),
         &["alpha", "beta", "witness"],
     );
 }
@@ -114,7 +114,13 @@ fn rotate_key_can_be_repeated() {
     let world = World::new();
     let done = interrupt_every_step(
         &world,
-        |hosts| rotate_key::rotate(hosts, vec!["alpha".into()], true),
+        |hosts| {
+            rotate_key::rotate(
+                hosts,
+                vec!["alpha".into()],
+                hotspare_ui::args::Confirmation::YES,
+            )
+        },
         &["alpha", "beta", "witness"],
     );
     assert_ne!(done.hosts["alpha"].key, world.hosts["alpha"].key);

@@ -9,6 +9,7 @@ use hotspare_os::paths::CONFIG_BACKUP;
 use hotspare_os::prelude::*;
 use hotspare_protocol::session::HostAction;
 use hotspare_remote::{Node, NodeRequest, call};
+use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::confirm;
 use std::path::Path;
 
@@ -100,7 +101,7 @@ fn stop_roles(roles: &[(&str, &String)]) -> Result {
 }
 
 /// Dissolves the cluster. Each group's services keep running on its primary.
-pub fn dissolve(yes: bool) -> Result<Exit> {
+pub fn dissolve(keeps_addresses: bool, confirmation: Confirmation) -> Result<Exit> {
     require_root()?;
     let config = hotspare_node::node::load(Path::new(PATH))?;
     if let Some((group, help)) = config
@@ -124,8 +125,18 @@ pub fn dissolve(yes: bool) -> Result<Exit> {
         );
     }
 
+    let mut addresses = config.groups.iter().flat_map(|group| &group.addresses);
+    ensure!(
+        !keeps_addresses || addresses.all(|it| it.routes.is_empty()),
+        Usage,
+        "cannot keep an address that has routes",
+        help = "Omit --keep-address, and add both to the host's network configuration afterwards."
+    );
+
     let mut order = leaving_order(&config)?;
-    if !yes {
+    if !confirmation.proceeds(true, &format!("dissolve cluster {}", config.cluster)) {
+        return Ok(Exit::Done);
+    } else if !confirmation.yes {
         let names: Vec<&str> = order.iter().map(|(_, name)| *name).collect();
         let what = "Its services restart on their current nodes and no longer fail over.";
         confirm(&format!(
@@ -138,23 +149,37 @@ pub fn dissolve(yes: bool) -> Result<Exit> {
 
     checks::ensure_pair_holds_no_lock(&config)?;
     stop_roles(&roles_to_stop(&config, &order))?;
-    for (keep, name) in order {
+    for (keep, name) in order.clone() {
         let what = if keep.is_empty() {
             "left the cluster"
         } else {
             "left the cluster and keeps running its services"
         };
-        call(name, &NodeRequest::Leave { keep })?;
+        call(
+            name,
+            &NodeRequest::Leave {
+                keep,
+                keeps_addresses,
+            },
+        )?;
         say_error!("hotspare: {name}: {what}");
     }
 
-    for net in config
-        .groups
-        .iter()
-        .flat_map(|group| &group.addresses)
-        .map(|address| address.net)
-    {
-        say!("{net} is no longer assigned; configure it on the host that clients should reach");
+    for group in &config.groups {
+        let keeper = order
+            .iter()
+            .find(|(keep, _)| keeps_addresses && keep.contains(&group.name));
+        for net in group.addresses.iter().map(|address| address.net) {
+            match keeper {
+                Some((_, node)) => say!(
+                    "{net} stays on {node} through service-address-{}.service; disable that before a cluster uses it again",
+                    group.name
+                ),
+                None => say!(
+                    "{net} is no longer assigned; configure it on the host that clients should reach"
+                ),
+            }
+        }
     }
     say!("{}", explain_restore(&config));
     Ok(Exit::Done)

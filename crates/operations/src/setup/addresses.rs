@@ -76,9 +76,14 @@ pub fn default_line(options: &SetupOptions, net: &IpNetwork, interface: &str) ->
 }
 
 /// Renders the `address` lines, with overrides for nodes whose interface has a different name.
-pub fn render(options: &SetupOptions, candidates: &[String], all: &FactsByNode) -> String {
+pub fn render(
+    options: &SetupOptions,
+    nets: &[IpNetwork],
+    candidates: &[String],
+    all: &FactsByNode,
+) -> String {
     let mut text = String::new();
-    for net in &options.args.addresses {
+    for net in nets {
         let on = |name: &String| interface(options, &all[name], net).unwrap_or_default();
         let usual = on(&candidates[0]);
         text += &default_line(options, net, usual);

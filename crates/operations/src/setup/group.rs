@@ -13,9 +13,39 @@ use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::say;
 use hotspare_node::edit::{edited, parse};
 use hotspare_os::prelude::*;
-use hotspare_ui::args::{Confirmation, DataOptions};
+use hotspare_ui::args::{Confirmation, DataOptions, Setup};
 use hotspare_volume_steps::directories::data_directories;
+use ipnetwork::IpNetwork;
 use std::path::Path;
+
+/// Completes a command without nodes with those of this node's cluster, and with the units that its group already has.
+pub fn complete_addition(args: &mut Setup) -> Result {
+    let config = hotspare_node::node::config()
+        .context(Exit::Usage, "this host is not in a cluster")
+        .help("To create one, name all its nodes: hotspare setup NODE... --unit UNIT")?;
+    let nodes = config
+        .active_nodes()
+        .map(|it| it.ssh.as_ref().unwrap_or(&it.name));
+    args.nodes = nodes.cloned().collect();
+
+    let services = Vec::from_iter(config.groups.iter().filter(|it| !it.is_lock()));
+    let group = match (&args.group.group, &services[..]) {
+        (Some(name), _) => config.group(name),
+        (None, [only]) => Some(*only),
+        (None, _) => fail!(Usage, "name the group with --group"),
+    };
+    if let Some(group) = group {
+        args.group.group = Some(group.name.clone());
+        let is_known = |unit: &String| {
+            [unit.clone(), format!("{unit}.service")]
+                .iter()
+                .any(|it| group.units.contains(it))
+        };
+        args.units.retain(|it| !is_known(it));
+        args.units.splice(..0, group.units.clone());
+    }
+    Ok(())
+}
 
 /// Returns the configuration of a running cluster that the options add something to.
 pub fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a str> {
@@ -52,6 +82,7 @@ pub fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Op
                 || texts.iter().any(|it| !is_equivalent(it, text))
         });
         args.units.iter().any(|it| !group.units.contains(it))
+            || !new_addresses(group, args).is_empty()
             || !args.data.data.is_empty() && has_other_data
     };
     texts
@@ -87,6 +118,15 @@ pub fn add(
     let text = match existing.filter(|it| !it.is_lock()) {
         Some(group) => {
             options.check_budget(&before)?;
+            let mut taken = all.values().flat_map(|facts| &facts.taken);
+            let new = new_addresses(group, &options.args);
+            if let Some(ip) =
+                taken.find(|ip| new.iter().any(|it| it.ip().to_string() == ip.to_string()))
+            {
+                refuse!("{ip} is already in use; release it or choose another address");
+            }
+            let lines = super::addresses::render(options, &new, &group.candidates, all);
+            let base = &volume_config::add_lines(base, name, &lines)?;
             extend(base, group, options, &mut layout, !data.data.is_empty())?
         }
         None => {
@@ -118,7 +158,7 @@ pub fn add(
 
     let mut summary = match existing.filter(|it| !it.is_lock()) {
         Some(_) if is_unchanged => format!("Group {name} already exists and will be kept.\n"),
-        Some(group) => describe_additions(group, &options.args.units),
+        Some(group) => describe_additions(group, &options.args),
         None => render_plan(options, &layout, all, false),
     };
     summary += &preparation.summary();
@@ -148,7 +188,10 @@ pub fn add(
     options.leftovers.ensure_none(&options.args, unreplicated)?;
     summary += &plan.summary;
     summary.extend(findings.iter().map(Findings::summary));
-    if !confirmation.approve(&summary)? {
+    let is_approved = confirmation.approve(&summary)?;
+    let is_complete = migration.as_ref().is_none_or(|it| it.is_committed);
+    hotspare_ui::outcome::set("changed", !is_unchanged || !is_complete);
+    if !is_approved {
         return Ok(Exit::Done);
     }
     preparation.run()?;
@@ -240,14 +283,17 @@ fn extend(
     Ok(text)
 }
 
-fn describe_additions(group: &Group, units: &[String]) -> String {
-    let new = units.iter().filter(|it| !group.units.contains(it));
-    String::from_iter(new.map(|unit| {
-        format!(
-            "{unit} will join group {}, and stop on its standbys.\n",
-            group.name
-        )
-    }))
+fn new_addresses(group: &Group, args: &Setup) -> Vec<IpNetwork> {
+    let is_new = |net: &IpNetwork| group.addresses.iter().all(|it| it.net != *net);
+    args.addresses.iter().copied().filter(is_new).collect()
+}
+
+fn describe_additions(group: &Group, args: &Setup) -> String {
+    let name = &group.name;
+    let units = args.units.iter().filter(|it| !group.units.contains(it));
+    let units = units.map(|it| format!("{it} will join group {name}, and stop on its standbys.\n"));
+    let addresses = new_addresses(group, args).into_iter();
+    String::from_iter(units.chain(addresses.map(|it| format!("{it} will join group {name}.\n"))))
 }
 
 /// Refuses to take the data from another node than the one that the user expects to have it.

@@ -203,12 +203,9 @@ impl SetupOptions {
                 "the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"
             )
         };
-        let first = &config.groups[0];
-        let units = String::from_iter(first.units.iter().map(|it| format!(" --unit {it}")));
-        let hint = format!(
-            "To add a unit to group {0}, add `--group {0}{units}`. For a separate service, name a new group with --group.",
-            first.name
-        );
+        let hint =
+            "To add a unit or an address to a group, or to create a group, name it with --group."
+                .to_owned();
         Err(preflight_error(
             &missing
                 .iter()

@@ -57,7 +57,7 @@ pub fn render_group(options: &SetupOptions, plan: &Layout, all: &FactsByNode) ->
         .iter()
         .for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text.extend(options.adoption.iter().map(|it| it.lines.as_str()));
-    text + &addresses::render(options, &plan.candidates, all) + "}\n"
+    text + &addresses::render(options, &options.args.addresses, &plan.candidates, all) + "}\n"
 }
 
 /// Describes the plan for the confirmation prompt.

@@ -227,6 +227,7 @@ mod tests {
             summary: "stands by for beta".into(),
             stopping: None,
             paused: true,
+            is_stopped: false,
             pin: None,
             depends_on: None,
             lease_margin_ms: None,

@@ -46,7 +46,16 @@ const ALL_COMMANDS: Sections = &[
     ),
     (
         "Operation",
-        &["switchover", "pause", "resume", "out", "back"],
+        &[
+            "switchover",
+            "stop",
+            "start",
+            "restart",
+            "pause",
+            "resume",
+            "out",
+            "back",
+        ],
     ),
     (
         "Configuration",
@@ -117,6 +126,7 @@ const EXAMPLES: &[&str] = &[
     "push",
     "add-node admin@192.0.2.5",
     "replace-node beta",
+    "volume list",
     "volume status data",
     "volume grow data --size 50G",
     "force --lost beta --lost witness --reason 'fire in server room 2'",

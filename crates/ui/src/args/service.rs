@@ -75,11 +75,20 @@ pub struct Drift {
 }
 
 #[derive(Debug, Args)]
-pub struct Rehearse {
+pub struct GroupCommand {
     #[arg(default_value = "default")]
     pub group: String,
     #[command(flatten)]
+    pub named: GroupOption,
+    #[command(flatten)]
     pub confirmation: Confirmation,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct GroupOption {
+    /// The same as GROUP.
+    #[arg(long = "group", value_name = "GROUP", conflicts_with = "group")]
+    pub group_option: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,5 +1,6 @@
 //! The arguments of the cluster-wide volume commands.
 
+use super::GroupOption;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -14,6 +15,8 @@ Commands that run on one node (see hotspare-replicate(8)):
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
+    /// List the volumes with their size, use, replicas and last backup.
+    List,
     /// Move a directory to a new replicated volume.
     ///
     /// Copies the data while the service runs and stops it only for the last pass. The original directory is kept.
@@ -32,7 +35,8 @@ pub enum VolumeCommand {
     },
     /// Enlarge a volume and its file system online.
     Grow {
-        /// Name of the volume.
+        /// Name of the volume [default: the only one].
+        #[arg(default_value = "", hide_default_value = true)]
         volume: String,
         /// Enlarge backing files and logical volumes to this size [default: fill the disks as they are].
         #[arg(long, value_parser = parse_size)]
@@ -44,18 +48,22 @@ pub enum VolumeCommand {
     ///
     /// Run it on an in-sync standby or on the primary. It reads a snapshot, so replication and failover continue.
     Backup {
-        /// Name of the volume.
+        /// Name of the volume [default: the only one].
+        #[arg(default_value = "", hide_default_value = true)]
         volume: String,
-        /// New file, earlier backup to replace, or - for standard output.
+        /// New file, earlier backup to replace, or - for standard output [default: the directory of the `backup` line].
         #[arg(long, value_name = "IMAGE", value_parser = parse_output)]
-        to: String,
+        to: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Replace a volume's data with a backup image.
     ///
     /// Run it on the candidate that has the image, which becomes primary. The current data is first saved in
     /// an image of its own, which stays until you delete it.
     Restore {
-        /// Name of the volume.
+        /// Name of the volume [default: the only one].
+        #[arg(default_value = "", hide_default_value = true)]
         volume: String,
         /// Image from `volume backup`, or a snapshot of a backing device.
         #[arg(long, value_name = "IMAGE")]
@@ -73,7 +81,8 @@ pub enum VolumeCommand {
     ///
     /// The primary becomes the group's only candidate, because no other node has the data. No disk is erased.
     Remove {
-        /// Name of the volume.
+        /// Name of the volume [default: the only one].
+        #[arg(default_value = "", hide_default_value = true)]
         volume: String,
         /// Continue without the data, and keep all candidates.
         #[arg(long)]
@@ -87,6 +96,8 @@ pub enum VolumeCommand {
     Repair {
         /// The group, or one of its volumes [default: the only group with a volume or shared disk]
         group: Option<String>,
+        #[command(flatten)]
+        named: GroupOption,
         /// End the repair and start the services again.
         #[arg(long, conflicts_with = "dry_run")]
         done: bool,
@@ -94,8 +105,10 @@ pub enum VolumeCommand {
         confirmation: Confirmation,
     },
     /// Rebuild a node's replica on a new disk.
+    #[command(allow_missing_positional = true)]
     ReplaceDisk {
-        /// Name of the volume.
+        /// Name of the volume [default: the only one].
+        #[arg(default_value = "", hide_default_value = true)]
         volume: String,
         /// Name of the node.
         node: String,
@@ -115,11 +128,12 @@ impl VolumeCommand {
         match self {
             Self::Add { confirmation, .. }
             | Self::Grow { confirmation, .. }
+            | Self::Backup { confirmation, .. }
             | Self::Restore { confirmation, .. }
             | Self::Remove { confirmation, .. }
             | Self::Repair { confirmation, .. }
             | Self::ReplaceDisk { confirmation, .. } => *confirmation,
-            Self::Backup { .. } => Confirmation::default(),
+            Self::List => Confirmation::default(),
         }
     }
 }
