@@ -43,7 +43,7 @@
       block:
         - name: Generate the node's key
           ansible.builtin.shell:
-            cmd: hotspare keygen > /etc/hotspare/node.pub
+            cmd: install -d /etc/hotspare && hotspare keygen > /etc/hotspare/node.pub
             creates: /etc/hotspare/node.key
 
         - name: Read the public key
