@@ -39,8 +39,7 @@ pub fn main(files: EmbeddedFiles) -> ExitCode {
 fn execute(Args { mut command, json }: Args, files: EmbeddedFiles) -> Result<Exit> {
     use Command::*;
 
-    names::complete(&mut command)?;
-    relay::run_elsewhere(&command)?;
+    let prepared = names::complete(&mut command).and_then(|()| relay::run_elsewhere(&command));
     match &mut command {
         _ if !json => {}
         Status { .. }
@@ -60,9 +59,13 @@ fn execute(Args { mut command, json }: Args, files: EmbeddedFiles) -> Result<Exi
             fail!(Usage, "--json cannot share standard output with the image")
         }
         Metrics { .. } | Notify(_) => fail!(Usage, "this command has no output in JSON"),
-        _ => return outcome::print_as_json(command.is_change(), || dispatch(command, files)),
+        _ => {
+            return outcome::print_as_json(command.is_change(), || {
+                prepared.and_then(|()| dispatch(command, files))
+            });
+        }
     }
-    dispatch(command, files)
+    prepared.and_then(|()| dispatch(command, files))
 }
 
 fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {

@@ -97,7 +97,13 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
                  hotspare-replicate@{name}"
             ),
         ),
-        Ok(status) => check_replicas(config, volume, &status, report),
+        Ok(mut status) => {
+            // Without a primary, the replicas do not compare themselves.
+            if hotspare_node::control::group_status(&status.group).is_some_and(|it| it.is_stopped) {
+                status.copies.retain(|it| !it.connected);
+            }
+            check_replicas(config, volume, &status, report)
+        }
     }
 }
 

@@ -352,7 +352,7 @@ impl Rollout {
     pub fn apply_reversibly(mut self, text: &str, options: RolloutOptions) -> Result<Exit> {
         let is_repeat = self.is_in_effect(text)?;
         outcome::note_change(!is_repeat);
-        if is_repeat && !options.force {
+        if is_repeat && (!options.force || options.existing.is_some()) {
             say!("nothing has changed");
             return Ok(self.summarize(options));
         }

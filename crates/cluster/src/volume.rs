@@ -272,8 +272,8 @@ impl ClusterVolume {
         if self.states.values().any(|state| state.paused) {
             fail!(
                 No,
-                "cannot restart the group while it is stopped or failover is paused",
-                help = "Run this first: hotspare resume, or hotspare start"
+                "cannot restart the group while failover is paused",
+                help = "Run this first: hotspare resume"
             );
         }
         Ok(())

@@ -52,7 +52,7 @@ fn backup(line: &RawBackup, groups: &[Group], problems: &mut Vec<Problem>) -> Ba
         || mounts.any(|it| directory.starts_with(&it.mount_point))
     {
         let message = "backups need a permanent directory outside the groups' mounts";
-        let help = "use an absolute path, such as \"/var/backups/hotspare\"";
+        let help = "use a directory such as \"/var/backups/hotspare\"";
         report(problems, line.directory.span, message, help);
     }
 

@@ -34,7 +34,7 @@ pub struct Backups {
     checked: Option<Instant>,
     /// When this service first saw each schedule, and when it last started a backup.
     known_since: BTreeMap<String, Instant>,
-    attempts: BTreeMap<String, Instant>,
+    attempts: BTreeMap<String, (Instant, Backup)>,
     pub reasons: Vec<Reason>,
 }
 
@@ -172,24 +172,25 @@ impl Backups {
             known,
         );
 
-        let failed = BackupRecord::read(volume).failed;
-        let text = match failed.filter(|(time, _)| Some(*time) > last) {
-            Some((_, why)) if need != Need::None => why,
-            _ if need == Need::Overdue && is_primary => {
-                format!("the backup of volume {volume} is overdue")
-            }
-            _ => return need,
-        };
-        self.reasons.push(Reason::new(Cause::Backup, text));
+        let failed = BackupRecord::read(volume, &settings.directory).failed;
+        if let Some((_, why)) = failed.filter(|(time, _)| Some(*time) >= last) {
+            self.reasons.push(Reason::new(Cause::Backup, why));
+            return Need::Due;
+        }
+        if need == Need::Overdue && is_primary {
+            let text = format!("the backup of volume {volume} is overdue");
+            self.reasons.push(Reason::new(Cause::Backup, text));
+        }
         need
     }
 
     fn start(&mut self, volume: &str, settings: &Backup) {
-        let last = self.attempts.get(volume);
-        if last.is_some_and(|it| it.elapsed() < RETRY_INTERVAL.min(settings.every / 2)) {
+        let last = self.attempts.get(volume).filter(|it| it.1 == *settings);
+        if last.is_some_and(|it| it.0.elapsed() < RETRY_INTERVAL.min(settings.every / 2)) {
             return;
         }
-        self.attempts.insert(volume.into(), Instant::now());
+        self.attempts
+            .insert(volume.into(), (Instant::now(), settings.clone()));
         let mut command = cmd!(
             "systemd-run",
             "--quiet",
@@ -225,8 +226,9 @@ fn observe(config: &Config, volume: &Volume, is_primary: bool) -> VolumeReport {
     if is_primary && size.is_none() {
         size = control::volume_status(name).ok().map(|it| it.bytes);
     }
-    let is_busy = config.backups.contains_key(name) && is_running(&unit(name));
-    let completed = BackupRecord::read(name).completed;
+    let settings = config.backups.get(name);
+    let is_busy = settings.is_some() && is_running(&unit(name));
+    let completed = settings.and_then(|it| BackupRecord::read(name, &it.directory).completed);
     VolumeReport(hash(name), size, used, completed, is_busy)
 }
 

@@ -33,6 +33,7 @@ pub fn write(group: &str, facts: &BTreeMap<String, VolumeFacts>) -> hotspare_os:
 /// The results of this node's backups to the configured directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecord {
+    pub directory: PathBuf,
     /// When the last complete one began.
     pub completed: Option<i64>,
     /// When a later one began that has failed, and why.
@@ -44,9 +45,15 @@ impl BackupRecord {
         Path::new(paths::GATE_STATE).join(format!("{volume}.backup"))
     }
 
+    /// Returns an empty record if the last one is for another `directory`.
     #[must_use]
-    pub fn read(volume: &str) -> BackupRecord {
-        files::read_json(Self::path(volume)).unwrap_or_default()
+    pub fn read(volume: &str, directory: &Path) -> BackupRecord {
+        let stored = files::read_json::<BackupRecord>(Self::path(volume)).ok();
+        let stored = stored.filter(|it| it.directory == directory);
+        BackupRecord {
+            directory: directory.into(),
+            ..stored.unwrap_or_default()
+        }
     }
 
     pub fn write(&self, volume: &str) -> hotspare_os::Result {

@@ -32,10 +32,13 @@ pub fn start(name: &str, confirmation: Confirmation) -> Result<Exit> {
         "{name} is down, although `hotspare stop` has not stopped it",
         help = "For the cause, run: hotspare status"
     );
-    if !confirmation.proceeds(group.is_stopped, &format!("start {name}")) {
-        return Ok(Exit::Done);
+    if confirmation.proceeds(group.is_stopped, &format!("start {name}")) {
+        return start_and_wait(&group);
     }
-    start_and_wait(&group)
+    match group.holder.filter(|_| !group.is_stopped) {
+        Some(primary) => await_services(name, primary),
+        None => Ok(Exit::Done),
+    }
 }
 
 pub fn restart(name: &str, confirmation: Confirmation) -> Result<Exit> {
@@ -135,6 +138,10 @@ fn start_and_wait(group: &GroupStatus) -> Result<Exit> {
             format!("{name} is no longer stopped, but no node has started it"),
         )
         .help("For the cause, run: hotspare status")?;
-    let message = format!("{primary} is now the primary of {name}");
-    wait_for_start(name.clone(), Some(primary), message)
+    await_services(name, primary)
+}
+
+fn await_services(name: &str, primary: String) -> Result<Exit> {
+    let message = format!("{primary} is the primary of {name}");
+    wait_for_start(name.into(), Some(primary), message)
 }

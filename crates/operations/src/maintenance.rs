@@ -21,10 +21,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enters maintenance mode and switches all groups away. Leaves it again if a switchover fails.
 pub fn enter(confirmation: Confirmation) -> Result<Exit> {
-    if Snapshot::collect().is_ok_and(|it| it.config.groups_of(&it.me).next().is_none()) {
+    if let Ok(Snapshot { config, me, .. }) = Snapshot::collect()
+        && config.groups_of(&me).next().is_none()
+    {
         fail!(
             Unavailable,
-            "this node is not a candidate, so it has no groups to move",
+            "{me} is not a candidate, so it has no groups to move",
             help = "Before you reboot it, run: hotspare out --check"
         );
     }
@@ -62,7 +64,7 @@ pub fn enter(confirmation: Confirmation) -> Result<Exit> {
 /// Leaves maintenance mode.
 pub fn leave(confirmation: Confirmation) -> Result<Exit> {
     let is_out = Path::new(OUT_FILE).exists();
-    let node = node_status()?.node;
+    let node = hotspare_node::node::config_and_name().map_or("this node".into(), |it| it.1);
     let proceeds = confirmation.proceeds(is_out, &format!("end the maintenance of {node}"));
     if !confirmation.dry_run {
         clear_maintenance()?;

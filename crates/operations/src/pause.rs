@@ -10,6 +10,8 @@ use hotspare_status::snapshot::{Snapshot, query_lease_client};
 use hotspare_ui::{args::Confirmation, outcome};
 use std::time::Duration;
 
+/// How long the other candidates may take to report a change.
+const REPORT_TIME: Duration = Duration::from_secs(2);
 /// The time for the candidates' synced writes, in addition to the rounds of messages.
 const PIN_MARGIN: Duration = Duration::from_secs(10);
 
@@ -33,6 +35,18 @@ pub fn set_paused(group: Option<&String>, on: bool, confirmation: Confirmation) 
         return Ok(Exit::Done);
     }
     request_pause(group, on)?;
+    // Status would otherwise show the old reports of the other candidates.
+    let has_spread = |snapshot: Snapshot| {
+        let mut states = snapshot.groups();
+        states.retain(|it| group.is_none_or(|name| *name == it.group.name));
+        states
+            .iter()
+            .flat_map(|it| it.reporting())
+            .all(|it| it.paused == on)
+    };
+    let _ = wait::until(REPORT_TIME, 50, || {
+        !is_change || Snapshot::collect().is_ok_and(has_spread)
+    });
     say!("{result}");
     if !on {
         crate::storage_maintenance::forget_interrupted(group);

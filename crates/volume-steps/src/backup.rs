@@ -32,7 +32,7 @@ pub fn run(name: &str, to: &str) -> Result<Exit> {
             ensure_in_sync(local).is_ok()
         });
     }
-    let _lock = local.lock()?;
+    let _lock = local.lock().with_exit(Exit::TempFail)?;
 
     ensure_in_sync(local)
         .and_then(|()| check_target(local, to))
@@ -42,7 +42,7 @@ pub fn run(name: &str, to: &str) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Fails unless the local replica is the primary or follows it.
+/// Fails unless the local replica is the primary, follows it, or was in sync when the group was stopped.
 fn ensure_in_sync(local: &LocalVolume) -> Result {
     let me = &local.node;
     let name = &local.volume.name;
@@ -52,9 +52,12 @@ fn ensure_in_sync(local: &LocalVolume) -> Result {
         .copies
         .iter()
         .any(|peer| peer.connected && group.holder.as_ref() == Some(&peer.node));
+    let is_stopped = group.is_stopped && group.quorum && group.holder.is_none();
     let is_current = group.copies.contains(me) || local.volume.asynchronous.nodes.contains(me);
     ensure!(
-        replica.whole && (is_connected || group.holder.as_ref() == Some(me)) && is_current,
+        replica.whole
+            && (is_connected || is_stopped || group.holder.as_ref() == Some(me))
+            && is_current,
         TempFail,
         "{me} is not in sync with a primary",
         help = "For the reason, run: hotspare status"

@@ -19,10 +19,11 @@ pub fn run(volume: &Volume, settings: &Backup) -> Result<Exit> {
     let began = Timestamp::now();
     let result = add_image(volume, settings, began);
 
-    let mut record = BackupRecord::read(&volume.name);
-    record.failed = None;
+    let mut record = BackupRecord::read(&volume.name, &settings.directory);
     match &result {
-        Ok(_) => record.completed = Some(began.as_second()),
+        Ok(_) => (record.completed, record.failed) = (Some(began.as_second()), None),
+        // The replica was busy or not in sync. If that lasts, the backup becomes overdue.
+        Err(it) if it.exit == Exit::TempFail => {}
         Err(it) => record.failed = Some((began.as_second(), process::one_line(&it.message))),
     }
     let recorded = record.write(&volume.name);

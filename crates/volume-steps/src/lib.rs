@@ -132,7 +132,7 @@ fn state(local: &LocalVolume) -> VolumeState {
         restoring: local.restoring(),
         repairing: hotspare_ipc::gate_files::file(&local.group.name, "maintenance").exists(),
         paused: (status.iter().flat_map(|it| &it.groups))
-            .any(|it| it.name == local.group.name && (it.paused || it.is_stopped)),
+            .any(|it| it.name == local.group.name && it.paused),
         group: status.and_then(|status| {
             status
                 .groups

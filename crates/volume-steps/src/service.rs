@@ -295,7 +295,7 @@ pub fn start_group(name: &str) -> Result {
     replicas
 }
 
-/// Starts the group, and waits a while for it to have a lease holder. This is a planned start, so a backoff, a pause or the
+/// Starts the group, and waits a while for it to have a lease holder. This is a planned start, so a stop, a backoff, a pause or the
 /// limit on failovers must not delay it. The command checks the outcome, which includes a replica that fails to start.
 pub fn start_primary(name: &str) -> Result {
     start_group(name).unwrap_or_else(|failure| say!("{failure}"));
@@ -303,6 +303,8 @@ pub fn start_primary(name: &str) -> Result {
         return Ok(());
     };
 
+    let (group, on) = (name.into(), false);
+    let _ = control::call(&ControlRequest::Stop { group, on });
     let started = Instant::now();
     while let Some(group) = control::group_status(name).filter(|group| group.holder.is_none())
         && started.elapsed() < PROMOTE_TIMEOUT

@@ -65,12 +65,20 @@ with subtest("a failure is reported everywhere, and deletes no image"):
     beta.succeed(f"umount {DIRECTORY}")
     alpha.succeed("hotspare status --wait 90s", timeout=120)
 
-with subtest("a scheduled image restores the data"):
+with subtest("a scheduled image restores the data, also of a stopped group"):
     alpha.succeed("rm /var/lib/wiki/page; sync /var/lib/wiki", f"sed -i 's/every=\"1min\"/every=\"1d\"/' {CONFIG}", "hotspare push --yes")
     beta.wait_until_fails("systemctl is-active hotspare-backup@data")
+    beta.succeed("hotspare stop", "hotspare volume backup --to /root/stopped.img")
+    t.assertNotIn("differ", beta.execute("hotspare doctor 2>&1")[1])
     beta.succeed(f"hotspare volume restore --from {images(beta)[0]} --yes 2>&1", timeout=300)
     t.assertEqual(beta.succeed("cat /var/lib/wiki/page"), "precious\n")
     beta.succeed("hotspare status --wait", timeout=330)
+
+with subtest("a new directory is tried at once"):
+    alpha.succeed("mkdir /var/backups/full; mount -t tmpfs -o size=256k full /var/backups/full")
+    beta.succeed(f"sed -i 's|{DIRECTORY}|/var/backups/full|' {CONFIG}", "hotspare push --yes")
+    beta.wait_until_succeeds("hotspare status --json | grep 'too little free space'")
+    beta.succeed(f"sed -i 's|/var/backups/full|{DIRECTORY}|' {CONFIG}", "hotspare push --yes", "hotspare status --wait 90s", timeout=120)
 
 with subtest("the primary makes the backup if it is alone"):
     alpha.crash()

@@ -204,7 +204,9 @@ pub fn add(
     });
     plan.carry_out(cluster)
         .map_err(|failure| mention_ungated(failure, name, &ungated))?;
+    let is_stopped = hotspare_node::control::group_status(name).is_some_and(|it| it.is_stopped);
     if migration.is_none()
+        && !is_stopped
         && let Some(failure) = service_failure(cluster, &group.candidates, Some(name))?
     {
         return Err(failure.help(

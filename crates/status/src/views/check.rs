@@ -30,12 +30,21 @@ pub fn render(verdict: &Verdict) -> (Exit, String) {
     if let Some(finding) = verdict.unknown() {
         return unknown(&finding.text);
     }
+    let is_stopped =
+        |it: &&Assessment| it.state.is_stopped() && it.grade() == Protection::Protected;
+    let stopped = verdict.groups.iter().filter(is_stopped);
     format_plugin_output(
-        verdict.groups.iter().map(line).collect(),
+        verdict
+            .groups
+            .iter()
+            .filter(|it| !is_stopped(it))
+            .map(line)
+            .collect(),
         verdict
             .ungrouped_faults()
             .map(|finding| (finding.grade, finding.note()))
             .collect(),
+        &Vec::from_iter(stopped.map(Assessment::name)),
     )
 }
 
@@ -47,6 +56,7 @@ fn unknown(text: &str) -> (Exit, String) {
 fn format_plugin_output(
     mut output: Vec<(Protection, String)>,
     notes: Vec<(Protection, String)>,
+    stopped: &[&str],
 ) -> (Exit, String) {
     let count = |grade| output.iter().filter(|(of, _)| *of == grade).count();
     let [ok, degraded, down] = [
@@ -55,11 +65,15 @@ fn format_plugin_output(
         Protection::Down,
     ]
     .map(count);
-    let ok_summary = match output.as_slice() {
+    let mut ok_summary = match output.as_slice() {
+        [] if !stopped.is_empty() => "no group is running".into(),
         [] => "no group has a service".into(),
         [(_, only)] => only.clone(),
         _ => format!("{ok} groups are running, each with an eligible standby"),
     };
+    if !stopped.is_empty() {
+        ok_summary += &format!("; an operator has stopped {}", stopped.join(", "));
+    }
 
     output.extend(notes);
     output.retain(|(grade, _)| *grade > Protection::Protected);
@@ -102,16 +116,18 @@ mod tests {
         );
         let note = || vec![(Protection::Unprotected, "no vote".to_owned())];
         assert_eq!(
-            format_plugin_output(vec![ok()], vec![]),
+            format_plugin_output(vec![ok()], vec![], &[]),
             (
                 Exit::Done,
                 "OK: a runs | protected=1 degraded=0 down=0\n".into()
             )
         );
-        assert_eq!(format_plugin_output(vec![ok()], note()).0, Exit::No);
+        assert_eq!(format_plugin_output(vec![ok()], note(), &[]).0, Exit::No);
+        let (_, text) = format_plugin_output(vec![ok()], vec![], &["b"]);
+        assert!(text.starts_with("OK: a runs; an operator has stopped b | protected=1 "));
         let text = "CRITICAL: DOWN b runs nowhere | protected=1 degraded=0 down=1\nwhy: x\u{a6}y=1\nno vote\n";
         assert_eq!(
-            format_plugin_output(vec![ok(), down], note()),
+            format_plugin_output(vec![ok(), down], note(), &[]),
             (Exit::Down, text.into())
         );
     }
