@@ -121,6 +121,9 @@ _hotspare() {
             hotspare,replace-node)
                 cmd="hotspare__subcmd__replace__subcmd__node"
                 ;;
+            hotspare,restart)
+                cmd="hotspare__subcmd__restart"
+                ;;
             hotspare,resume)
                 cmd="hotspare__subcmd__resume"
                 ;;
@@ -130,11 +133,17 @@ _hotspare() {
             hotspare,setup)
                 cmd="hotspare__subcmd__setup"
                 ;;
+            hotspare,start)
+                cmd="hotspare__subcmd__start"
+                ;;
             hotspare,state)
                 cmd="hotspare__subcmd__state"
                 ;;
             hotspare,status)
                 cmd="hotspare__subcmd__status"
+                ;;
+            hotspare,stop)
+                cmd="hotspare__subcmd__stop"
                 ;;
             hotspare,switchover)
                 cmd="hotspare__subcmd__switchover"
@@ -298,6 +307,9 @@ _hotspare() {
             hotspare__subcmd__help,replace-node)
                 cmd="hotspare__subcmd__help__subcmd__replace__subcmd__node"
                 ;;
+            hotspare__subcmd__help,restart)
+                cmd="hotspare__subcmd__help__subcmd__restart"
+                ;;
             hotspare__subcmd__help,resume)
                 cmd="hotspare__subcmd__help__subcmd__resume"
                 ;;
@@ -307,11 +319,17 @@ _hotspare() {
             hotspare__subcmd__help,setup)
                 cmd="hotspare__subcmd__help__subcmd__setup"
                 ;;
+            hotspare__subcmd__help,start)
+                cmd="hotspare__subcmd__help__subcmd__start"
+                ;;
             hotspare__subcmd__help,state)
                 cmd="hotspare__subcmd__help__subcmd__state"
                 ;;
             hotspare__subcmd__help,status)
                 cmd="hotspare__subcmd__help__subcmd__status"
+                ;;
+            hotspare__subcmd__help,stop)
+                cmd="hotspare__subcmd__help__subcmd__stop"
                 ;;
             hotspare__subcmd__help,switchover)
                 cmd="hotspare__subcmd__help__subcmd__switchover"
@@ -357,6 +375,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help__subcmd__volume,grow)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__grow"
+                ;;
+            hotspare__subcmd__help__subcmd__volume,list)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__list"
                 ;;
             hotspare__subcmd__help__subcmd__volume,remove)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__remove"
@@ -411,6 +432,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__volume,grow)
                 cmd="hotspare__subcmd__volume__subcmd__grow"
+                ;;
+            hotspare__subcmd__volume,list)
+                cmd="hotspare__subcmd__volume__subcmd__list"
                 ;;
             hotspare__subcmd__volume,remove)
                 cmd="hotspare__subcmd__volume__subcmd__remove"
@@ -467,7 +491,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
+            opts="-h --json --help setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover stop start restart apply health doctor force volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -481,7 +505,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__add__subcmd__node)
-            opts="-h --yes --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -495,7 +519,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__apply)
-            opts="-h --dry-run --file --no-reload --help"
+            opts="-h --dry-run --file --no-reload --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -513,7 +537,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__back)
-            opts="-h --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -527,7 +551,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__check)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -541,7 +565,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__config)
-            opts="-h --help list diff rollback sync help"
+            opts="-h --json --help list diff rollback sync help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -555,7 +579,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__config__subcmd__diff)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -653,7 +677,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__config__subcmd__list)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -667,7 +691,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__config__subcmd__rollback)
-            opts="-h --dry-run --yes --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -681,7 +705,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__config__subcmd__sync)
-            opts="-h --dry-run --yes --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -695,7 +719,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__control__subcmd__bus)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -709,7 +733,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__converge)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -723,7 +747,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__dismiss)
-            opts="-h --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -737,7 +761,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__dissolve)
-            opts="-h --yes --help"
+            opts="-h --keep-address --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -769,7 +793,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__drift)
-            opts="-h --group --copy-from --follow --accept --dry-run --yes --every --help"
+            opts="-h --group --copy-from --follow --accept --dry-run --yes --every --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -795,12 +819,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__drill)
-            opts="-h --client --dry-run --yes --notify --list --json --help switchover power link daemon disk $(hotspare names groups 2>/dev/null)"
+            opts="-h --group --client --dry-run --yes --notify --list --json --help switchover power link daemon disk $(hotspare names groups 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 --client)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -831,7 +859,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__explain)
-            opts="-h --help timing help"
+            opts="-h --json --help timing help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -887,7 +915,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__explain__subcmd__timing)
-            opts="-h --config --help"
+            opts="-h --config --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -905,7 +933,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__export)
-            opts="-h --yes --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -919,7 +947,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__force)
-            opts="-h --lost --takeover-from --ignore-address --dry-run --yes --volume --replica --older-service --back --vote --reason --help"
+            opts="-h --lost --takeover-from --ignore-address --dry-run --yes --volume --replica --older-service --back --vote --reason --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -979,7 +1007,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover apply health doctor force volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve export install node names check keygen status metrics notify switchover stop start restart apply health doctor force volume pause resume dismiss out back what-if drill drift rehearse control-bus keep converge state read-disk hostname reconcile migrate-state explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1580,6 +1608,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__restart)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__resume)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1622,6 +1664,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__start)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__state)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1637,6 +1693,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__status)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__stop)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1679,7 +1749,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume)
-            opts="add grow backup restore remove repair replace-disk"
+            opts="list add grow backup restore remove repair replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1721,6 +1791,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume__subcmd__grow)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__list)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1889,7 +1973,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__hostname)
-            opts="-h --help serve exec help"
+            opts="-h --json --help serve exec help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1903,7 +1987,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__hostname__subcmd__exec)
-            opts="-h --argv0 --sigpipe --help"
+            opts="-h --argv0 --sigpipe --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1973,7 +2057,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__hostname__subcmd__serve)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1987,7 +2071,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__install)
-            opts="-h --remove --help"
+            opts="-h --remove --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2001,7 +2085,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__keep)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2015,7 +2099,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__keygen)
-            opts="-h --out --force --help"
+            opts="-h --out --force --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2033,7 +2117,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__metrics)
-            opts="-h --http --help"
+            opts="-h --http --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2047,7 +2131,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__migrate__subcmd__state)
-            opts="-h --reload --help"
+            opts="-h --reload --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2061,7 +2145,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__names)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2075,7 +2159,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__node)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2089,7 +2173,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__notify)
-            opts="-h --test --on --unit --help"
+            opts="-h --test --on --unit --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2111,7 +2195,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__out)
-            opts="-h --check --help"
+            opts="-h --check --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2125,12 +2209,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__pause)
-            opts="-h --pin --help"
+            opts="-h --group --pin --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -2139,7 +2227,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__push)
-            opts="-h --force --dry-run --yes --help"
+            opts="-h --force --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2153,7 +2241,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__read__subcmd__disk)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2167,7 +2255,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__reconcile)
-            opts="-h --remove --help"
+            opts="-h --remove --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2181,12 +2269,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__rehearse)
-            opts="-h --dry-run --yes --help"
+            opts="-h --group --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -2195,7 +2287,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__remove__subcmd__node)
-            opts="-h --yes --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --dry-run --yes --json --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2209,7 +2301,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__replace__subcmd__node)
-            opts="-h --copy-from --yes --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --copy-from --dry-run --yes --json --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2226,13 +2318,35 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
-        hotspare__subcmd__resume)
-            opts="-h --help"
+        hotspare__subcmd__restart)
+            opts="-h --group --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__resume)
+            opts="-h --group --dry-run --yes --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -2241,7 +2355,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__rotate__subcmd__key)
-            opts="-h --yes --help"
+            opts="-h --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2255,7 +2369,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --all-candidates --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --sync --overwrite --ignore-data-of --ignore-name --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --help"
+            opts="-v -h --address --interface --attach --unit --exclude --database --strict --copy-from --adopt --witness --all-candidates --outage-budget --name --group --hostname --addresses-first --probe --uplink --check --failback --quorum-disk --manual-failover --address-failover --allow-split --data --disk --size --format --sync --overwrite --ignore-data-of --ignore-name --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --verbose --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2356,8 +2470,26 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__start)
+            opts="-h --group --dry-run --yes --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__state)
-            opts="-h --help"
+            opts="-h --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2388,13 +2520,35 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
-        hotspare__subcmd__switchover)
-            opts="-h --to --help $(hotspare names groups 2>/dev/null)"
+        hotspare__subcmd__stop)
+            opts="-h --group --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__switchover)
+            opts="-h --group --to --dry-run --yes --json --help $(hotspare names groups 2>/dev/null)"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 --to)
                     COMPREPLY=($(compgen -W "$(hotspare names nodes 2>/dev/null)" -- "${cur}"))
                     return 0
@@ -2407,12 +2561,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__timeline)
-            opts="-h --epoch --list --json --html --help $(hotspare names groups 2>/dev/null)"
+            opts="-h --group --epoch --list --json --html --help $(hotspare names groups 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 --epoch)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -2429,7 +2587,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume)
-            opts="-h --help add grow backup restore remove repair replace-disk"
+            opts="-h --json --help list add grow backup restore remove repair replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2443,7 +2601,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__add)
-            opts="-h --group --disk --size --format --sync --overwrite --ignore-data-of --ignore-name --ignore-differences --ignore-links --align-ids --dry-run --yes --data --help"
+            opts="-h --group --disk --size --format --sync --overwrite --ignore-data-of --ignore-name --ignore-differences --ignore-links --align-ids --dry-run --yes --data --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2485,7 +2643,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__backup)
-            opts="-h --to --help"
+            opts="-h --to --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2503,7 +2661,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__grow)
-            opts="-h --size --dry-run --yes --help"
+            opts="-h --size --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2520,8 +2678,22 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__volume__subcmd__list)
+            opts="-h --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__volume__subcmd__remove)
-            opts="-h --discard --dry-run --yes --help"
+            opts="-h --discard --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2535,12 +2707,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__repair)
-            opts="-h --done --dry-run --yes --help"
+            opts="-h --group --done --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -2549,7 +2725,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__replace__subcmd__disk)
-            opts="-h --disk --overwrite --dry-run --yes --help"
+            opts="-h --disk --overwrite --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2567,7 +2743,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__restore)
-            opts="-h --from --keep-in --discard --dry-run --yes --help"
+            opts="-h --from --keep-in --discard --dry-run --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2589,7 +2765,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__voters)
-            opts="-h --dry-run --yes --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --dry-run --yes --json --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2603,7 +2779,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__what__subcmd__if)
-            opts="-h --help lost cut-off stalled switchover fails help"
+            opts="-h --json --help lost cut-off stalled switchover fails help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2617,7 +2793,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__what__subcmd__if__subcmd__cut__subcmd__off)
-            opts="-h --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --json --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2631,12 +2807,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__what__subcmd__if__subcmd__fails)
-            opts="-h --help $(hotspare names groups 2>/dev/null)"
+            opts="-h --group --json --help $(hotspare names groups 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -2743,7 +2923,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__what__subcmd__if__subcmd__lost)
-            opts="-h --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --json --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2757,7 +2937,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__what__subcmd__if__subcmd__stalled)
-            opts="-h --help $(hotspare names nodes 2>/dev/null)"
+            opts="-h --json --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2771,12 +2951,16 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__what__subcmd__if__subcmd__switchover)
-            opts="-h --help $(hotspare names groups 2>/dev/null)"
+            opts="-h --group --json --help $(hotspare names groups 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;

@@ -29,7 +29,7 @@ use std::time::Duration;
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
-    /// Print JSON. After a command that changes something, the key `changed` says whether it has.
+    /// Print JSON; after a change, it has the key `changed`.
     #[arg(long, global = true)]
     pub json: bool,
 }

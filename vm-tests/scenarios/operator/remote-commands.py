@@ -102,7 +102,8 @@ with subtest("a mount over hotspare's state is refused"):
 
 with subtest("no command brings back a removed volume"):
     edit(alpha, 'volume "data" { backing "/var/lib/data.img"; frontend "socket"; }')
-    alpha.succeed(f"hotspare push; cp {FILE} /root/with-volume", timeout=120)
+    t.assertIn("volume data has no replica here", alpha.fail("hotspare push 2>&1", timeout=120))
+    alpha.succeed(f"cp {FILE} /root/with-volume")
     t.assertIn("no changes were made", alpha.succeed("echo n | script -qc 'hotspare volume repair data 2>&1 | cat' /dev/null"))
     refused("config rollback", "hotspare volume remove data")
     alpha.succeed(f"cp /root/plain {FILE}")

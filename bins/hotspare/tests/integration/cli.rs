@@ -388,7 +388,7 @@ fn short_help_lists_the_everyday_commands_with_setup_first() {
     let help = utf8(&program().arg("-h").assert().success().get_output().stdout);
     let commands: Vec<&str> = help
         .lines()
-        .filter(|line| line.starts_with("  ") && !line.starts_with("  -"))
+        .filter(|line| line.starts_with("  ") && !line.trim_start().starts_with('-'))
         .collect();
     assert!(
         commands.len() == 15 && commands[0].starts_with("  setup "),

@@ -400,6 +400,12 @@ const CASES: &[Case] = &[
         "reason: beta: lacks /etc/a",
         |s| reason(s, 1, Cause::Footprint, "lacks /etc/a"),
     ),
+    (
+        DiagnosisKind::Backup,
+        1,
+        "reason: beta: the disk is full",
+        |s| reason(s, 1, Cause::Backup, "the disk is full"),
+    ),
     (DiagnosisKind::Pending, 0, "pending  edited", |s| {
         s.details.pending = vec!["edited".into()]
     }),
