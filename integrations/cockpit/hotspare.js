@@ -13,8 +13,8 @@
  * @typedef {{ name: string, epoch: number, units?: string[], addresses?: string[], replicas?: Replica[] }} Group
  * @typedef {{ name: string, group: string, size_bytes: number?, used_bytes: number?, replicas: { node: string, in_sync: boolean? }[],
  *             last_backup: number?, last_backup_node: string? }} Volume
- * @typedef {{ cluster: string, node: string, paused: boolean, groups: Group[], answers: Assessment[], notes: string[], grade: string,
- *             volumes: Volume[], arbiter: { cluster: string }[] }} Status
+ * @typedef {{ cluster: string, node: string, paused?: boolean, groups: Group[], answers?: Assessment[], notes?: string[], grade?: string,
+ *             volumes?: Volume[] }} Status
  * The output of `hotspare timeline --json`.
  * @typedef {{ from: string, to: string, began_ms: number, granted_ms: number, out_ms: number?, away: string[], estimated?: boolean,
  *             events: { ms: number, node: string, what: string }[] }} Timeline
@@ -90,15 +90,15 @@ async function refresh() {
     const why = "hotspare status has not returned. Check the status on another node.";
     const overdue = setTimeout(() => showTrouble("The state of the cluster is unknown", why), STATUS_TIMEOUT);
     const { text, error } = await run(["hotspare", "status", "--json"]);
-    /** @type {Status?} */
-    const status = parse(text);
-    const isOwnCluster = status?.groups.length || status?.answers.length || status?.notes.length || await cockpit.file(FILE).read().catch(() => null);
-    latest = isOwnCluster ? status : null;
+    const output = parse(text);
+    /** @type {Status[]} */
+    const clusters = Array.isArray(output) ? output : output ? [output] : [];
+    latest = clusters.find(cluster => cluster.answers) ?? null;
     if (latest) {
         find("#trouble").hidden = true;
-        show(latest, !latest.groups.length);
+        show(latest, Array.isArray(output));
     } else {
-        await showError(error, status?.arbiter ?? []);
+        await showError(error, clusters);
     }
     clearTimeout(overdue);
     clearTimeout(timer);
@@ -106,7 +106,7 @@ async function refresh() {
 }
 
 /** Explains why no status is available. */
-async function showError(/** @type {any} */ error, /** @type {{ cluster: string }[]} */ clusters) {
+async function showError(/** @type {any} */ error, /** @type {Status[]} */ clusters) {
     let title = "hotspare is not responding on this machine";
     let why = error?.message || "The output of hotspare status could not be parsed.";
     if (error?.problem === "not-found") {
@@ -197,7 +197,7 @@ function card(/** @type {Status} */ now, /** @type {Assessment} */ assessment, /
         const role = (machine.display ?? "witness") + (replica ? ` (${describeReplica(replica)})` : "");
         return row(name, role, machine.votes === "silent" ? "unreachable" : machine.votes);
     }));
-    const volumes = now.volumes.filter(volume => volume.group === name);
+    const volumes = (now.volumes ?? []).filter(volume => volume.group === name);
     find(".volumes", box).hidden = !volumes.length;
     fill(find(".volumes tbody", box), volumes.map(volumeRow));
     const runs = [...group?.units ?? [], ...group?.addresses ?? []];

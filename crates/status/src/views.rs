@@ -13,7 +13,7 @@ pub use watch::watch;
 
 use crate::assessment::{assess, missing_lease_client, without_configuration};
 use crate::snapshot::{Snapshot, query_lease_client};
-use crate::verdict::{Protection, Verdict};
+use crate::verdict::Protection;
 use crate::volumes::{self, VolumeSummary};
 use hotspare_daemon::print;
 use hotspare_daemon::say;
@@ -23,7 +23,7 @@ use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_node::control::arbiter_status;
 use hotspare_node::node;
 use hotspare_os::{paths, prelude::*};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::path::Path;
 
@@ -46,13 +46,23 @@ pub(crate) fn show(snapshot: &Snapshot, json: bool, verbose: bool) -> Result<Exi
     }
 
     let clusters = snapshot.arbiter.as_deref().unwrap_or_default();
+    let answers = json::answers(snapshot, &verdict);
+    let notes = verdict.notes();
     let grade = verdict.grade();
+    let volumes = volumes::summarize(snapshot);
     if as_text {
         print(screen::render_faults(&verdict, terminal));
     }
 
     match &snapshot.leased {
-        Ok(status) if !json => print_verbose(
+        Ok(status) if json => print_json(&StatusJson {
+            status,
+            answers: &answers,
+            notes: &notes,
+            grade,
+            volumes: &volumes,
+        })?,
+        Ok(status) => print_verbose(
             status,
             &snapshot.details.pending,
             &snapshot.blocked_writes(),
@@ -63,17 +73,23 @@ pub(crate) fn show(snapshot: &Snapshot, json: bool, verbose: bool) -> Result<Exi
                 say!("pending: {line}");
             }
         }
-        leased => print_json(&StatusJson {
-            answers: json::answers(snapshot, &verdict),
-            volumes: volumes::summarize(snapshot),
-            ..StatusJson::new(
-                leased
-                    .clone()
-                    .unwrap_or_else(|_| without_groups(snapshot.voter())),
-                clusters,
-                &verdict,
-            )
-        })?,
+        Err(_) => {
+            let document = |status: &ClusterStatus| match status.cluster == snapshot.config.cluster
+            {
+                true => json!(StatusJson {
+                    status,
+                    answers: &answers,
+                    notes: &notes,
+                    grade,
+                    volumes: &volumes,
+                }),
+                false => json!(status),
+            };
+            print(format!(
+                "{}\n",
+                clusters.iter().map(document).collect::<Value>()
+            ));
+        }
     }
 
     if as_text {
@@ -104,31 +120,23 @@ fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit> {
         if as_text && has_file {
             print(screen::render_faults(&verdict, terminal));
         }
-        if as_text {
-            print(witness::render(&clusters, terminal));
-        } else {
-            let verdict = if has_file {
-                &verdict
-            } else {
-                &Verdict::default()
-            };
-            print_json(&StatusJson::new(
-                without_groups(clusters.first()),
-                &clusters,
-                verdict,
-            ))?;
-        }
+        print(match as_text {
+            true => witness::render(&clusters, terminal),
+            false => format!("{}\n", json!(clusters)),
+        });
         if json || !has_file {
             return Ok(Exit::Done);
         }
     } else {
         let status = query_lease_client()?;
         if json {
-            print_json(&StatusJson::new(
-                status,
-                &arbiter_status().unwrap_or_default(),
-                &verdict,
-            ))?;
+            print_json(&StatusJson {
+                status: &status,
+                answers: &[],
+                notes: &verdict.notes(),
+                grade: verdict.grade(),
+                volumes: &[],
+            })?;
             return Ok(Exit::Done);
         }
         print(screen::render_faults(&verdict, terminal));
@@ -137,48 +145,19 @@ fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit> {
     Ok(verdict.grade().exit())
 }
 
-/// The output of `--json` on every node. The first keys keep their order, because scripts may grep for them.
+/// The output of `--json`. The first keys keep their order, because scripts may grep for them.
 #[derive(serde::Serialize)]
-struct StatusJson<'a> {
+struct StatusJson<'a, Reply> {
     #[serde(flatten)]
-    status: NodeStatus,
-    answers: Vec<Value>,
-    notes: Vec<String>,
+    status: &'a Reply,
+    answers: &'a [Value],
+    notes: &'a [String],
     /// The worst grade of all findings.
     grade: Protection,
-    volumes: Vec<VolumeSummary<'a>>,
-    /// The local voter's view of each of its clusters.
-    arbiter: &'a [ClusterStatus],
+    volumes: &'a [VolumeSummary<'a>],
 }
 
-impl<'a> StatusJson<'a> {
-    fn new(status: NodeStatus, arbiter: &'a [ClusterStatus], verdict: &Verdict) -> Self {
-        StatusJson {
-            status,
-            answers: Vec::new(),
-            notes: verdict.notes(),
-            grade: verdict.grade(),
-            volumes: Vec::new(),
-            arbiter,
-        }
-    }
-}
-
-/// Describes a node that has no lease client.
-fn without_groups(voter: Option<&ClusterStatus>) -> NodeStatus {
-    let voter = voter.cloned().unwrap_or_default();
-    let mut reports = voter.groups.iter().flat_map(|it| &it.reports);
-    NodeStatus {
-        paused: reports.any(|it| it.paused),
-        cluster: voter.cluster,
-        node: voter.node,
-        config: voter.config.unwrap_or_default(),
-        versions: voter.versions,
-        ..NodeStatus::default()
-    }
-}
-
-fn print_json(document: &StatusJson) -> Result {
+fn print_json(document: &StatusJson<NodeStatus>) -> Result {
     print(
         serde_json::to_string_pretty(document).context(Exit::Software, "cannot encode JSON")?
             + "\n",

@@ -50,7 +50,7 @@ with subtest("nobody could take over"):
     beta.crash()
     text = all_say(1, "no standby: default runs on alpha", "DEGRADED", "beta is unreachable", "network of beta")
     alpha.succeed("hotspare status --json | jq -e '.answers[0] | .grade == \"unprotected\" and (.reasons | index(\"beta is unreachable\")) != null'")
-    witness.succeed("hotspare status --json | jq -e '.answers[0].grade == \"unprotected\"'")
+    witness.succeed("hotspare status --json | jq -e '.[0].answers[0].grade == \"unprotected\"'")
     beta.start()
     all_say(0, "default runs on alpha, and beta can take over")
 

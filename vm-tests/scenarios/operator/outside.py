@@ -58,7 +58,7 @@ with subtest("no daemon"):
 
 with subtest("a machine that only votes says what it knows, to people and to scripts"):
     says(witness, "script -qec 'hotspare status' /dev/null", 0, "default runs on alpha")  # people read it; a script gets JSON
-    groups = json.loads(witness.succeed("hotspare status --json"))["arbiter"][0]["groups"]
+    groups = json.loads(witness.succeed("hotspare status --json"))[0]["groups"]
     t.assertEqual({group["name"]: group["holder"] for group in groups}, {"default": "alpha", "jobs": None})
     says(client, "hotspare check", 78, "/etc/hotspare/cluster.kdl")
 

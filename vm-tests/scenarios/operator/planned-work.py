@@ -26,7 +26,7 @@ with subtest("a primary that is frozen during a pause takes its role back"):
     beta.wait_until_succeeds("hotspare status --json | jq -e .paused")
     alpha.freeze()
     # Ask a voter: a standby also shows no holder while its view of the voters is out of date.
-    witness.wait_until_succeeds("""hotspare status --json | jq -e '.arbiter[0].groups[] | select(.name == "default").holder == null'""")
+    witness.wait_until_succeeds("""hotspare status --json | jq -e '.[0].groups[] | select(.name == "default").holder == null'""")
     alpha.thaw()
     alpha.wait_until_succeeds("""hotspare status --json | jq -e '.paused and .groups[0].role == "primary"'""")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")

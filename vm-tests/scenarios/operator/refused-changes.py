@@ -24,7 +24,7 @@ CHANGES = {
 
 
 def witness_digest():
-    return json.loads(witness.wait_until_succeeds("hotspare status 2>/dev/null"))["config"]
+    return json.loads(witness.wait_until_succeeds("hotspare status 2>/dev/null"))[0]["config"]
 
 
 def assert_beta_runs(text, digest):
@@ -74,7 +74,7 @@ with subtest("a reboot keeps the admitted configuration"):
 with subtest("a standalone witness follows a harmless edit by itself, and other nodes when it is applied"):
     harmless = good.replace('node "beta"', 'node "beta" room=9')
     witness.copy_text(FILE, harmless)
-    witness.wait_until_succeeds(f"hotspare status | jq -e '.config != \"{admitted}\"'")
+    witness.wait_until_succeeds(f"hotspare status | jq -e '.[0].config != \"{admitted}\"'")
     beta.copy_text(FILE, harmless)
     beta.succeed(RESTART)
     assert_beta_runs(good, admitted)

@@ -42,7 +42,7 @@ with subtest("a stop from the witness is deliberate, and outlasts resume, switch
     change_once(witness, "stop tasks")
     t.assertEqual((runs_on("job"), invocations(alpha, "nginx")), ([], nginx))
     for node in (alpha, beta, witness):
-        t.assertIn("STOPPED", node.succeed("hotspare status --wait 30s --json | grep -w label"))
+        t.assertIn("STOPPED", node.succeed("hotspare status --wait 30s --json | jq '.. | .label? // empty'"))
     alpha.succeed("hotspare resume")
     t.assertIn("hotspare start tasks", beta.fail("hotspare switchover tasks 2>&1"))
     reboot(beta, alpha)

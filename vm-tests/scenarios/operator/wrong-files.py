@@ -72,7 +72,7 @@ with subtest("a witness votes in the clusters whose files are good"):
     witness.succeed(f"mkdir /etc/hotspare/clusters.d; sed 's/^cluster .*/cluster \"far\"/' {GOOD} > /etc/hotspare/clusters.d/far.kdl")
     witness.succeed("echo 'group {' > /etc/hotspare/clusters.d/wrong.kdl; systemctl restart hotspare-arbiter")
     witness.wait_until_succeeds("journalctl -b -o cat -u hotspare-arbiter | grep 'wrong.kdl: not voting in this cluster'")
-    t.assertEqual(witness.succeed("hotspare status --json | jq -c '[.arbiter[].cluster]'").strip(), '["lab","far"]')
+    t.assertEqual(witness.succeed("hotspare status --json | jq -c '[.[].cluster]'").strip(), '["lab","far"]')
 
 with subtest("an operator's umask is none of the cluster's business: a file that a command writes can be read by the daemons"):
     witness.crash()

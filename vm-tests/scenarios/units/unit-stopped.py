@@ -22,7 +22,7 @@ with subtest("status is not OK during a slow restart, and nothing moves"):
     alpha.succeed("systemctl daemon-reload; systemctl restart --no-block nginx.service")
     for step, state in (("stop", "stopping"), ("start", "starting")):
         beta.wait_until_succeeds(f"(! hotspare status) | grep 'nginx.service is {state}'")
-        witness.wait_until_succeeds("hotspare status --json | jq -e '.answers[0].grade == \"down\"'")
+        witness.wait_until_succeeds("hotspare status --json | jq -e '.[0].answers[0].grade == \"down\"'")
         alpha.succeed(f"touch /run/{step}")
     beta.wait_until_succeeds("hotspare status")
     alpha.succeed("rm /run/systemd/system/nginx.service.d/slow.conf; systemctl daemon-reload")

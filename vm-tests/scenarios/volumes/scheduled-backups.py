@@ -59,7 +59,7 @@ with subtest("only the standby makes the backups, and every node lists them"):
 with subtest("a failure is reported everywhere, and deletes no image"):
     beta.succeed(f"mount --bind -o ro {DIRECTORY} {DIRECTORY}")
     kept = images(beta)
-    witness.wait_until_succeeds("hotspare status --json | grep '\"cause\": \"backup\"'", timeout=90)
+    witness.wait_until_succeeds("hotspare status --json | jq -e 'any(.[0].answers[].findings[]; .cause == \"backup\")'", timeout=90)
     t.assertRegex(alpha.fail("hotspare status"), r"DEGRADED .* lacks a current backup\n  reason: beta: .*Read-only")
     t.assertEqual(images(beta), kept)
     beta.succeed(f"umount {DIRECTORY}")
