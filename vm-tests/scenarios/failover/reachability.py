@@ -21,7 +21,7 @@ HEALTHY = '.grade == "protected" and (.reachability.addresses | length == 2 and 
 
 def wait_for(condition, nodes=NODES):
     for node in nodes:
-        node.wait_until_succeeds(f"hotspare status --json | jq -e '.answers[0] | {condition}'", timeout=40)
+        node.wait_until_succeeds(f"hotspare status --json | jq -e '[.] | flatten | .[0].answers[0] | {condition}'", timeout=40)
 
 
 def assert_no_takeover():
