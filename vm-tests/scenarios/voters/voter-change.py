@@ -59,7 +59,7 @@ with subtest("a node leaves only after the others have accepted its removal"):
 with subtest("a prepared change can be cancelled"):
     interrupt(alpha, cloud, "systemctl is-active hotspare-arbiter")
     t.assertEqual(cloud.execute("hotspare voters")[0], 75)
-    cloud.succeed("hotspare status --json | jq -e '.answers == []'")  # It has no reports, which is not an outage.
+    cloud.succeed("hotspare status --json | jq -e '.[0].answers == []'")  # It has no reports, which is not an outage.
     t.assertIn("cloud has left the cluster", beta.succeed("hotspare voters alpha beta witness"))
     t.assertEqual(alpha.succeed("hotspare voters"), "voters: alpha, beta, witness (generation 0)\n")
 
