@@ -344,6 +344,7 @@ impl Rollout {
             && self.nodes.iter().all(is_done)
             && {
                 let ports = PortTest::run(self.hosts, &config, &names);
+                outcome::note_change(!ports.plan().is_empty());
                 ports.problems().is_empty() && ports.plan().is_empty()
             })
     }
@@ -351,7 +352,9 @@ impl Rollout {
     /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes. It waits for the outcome.
     pub fn apply_reversibly(mut self, text: &str, options: RolloutOptions) -> Result<Exit> {
         let is_repeat = self.is_in_effect(text)?;
-        outcome::note_change(!is_repeat);
+        // Waiting for a node that already has the text is not a change.
+        let differs = |state: &ConfigState| state.active != text || state.edit.is_some();
+        outcome::note_change(self.nodes.iter().any(|(_, state)| differs(state)));
         if is_repeat && (!options.force || options.existing.is_some()) {
             say!("nothing has changed");
             return Ok(self.summarize(options));
