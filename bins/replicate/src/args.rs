@@ -45,6 +45,8 @@ pub enum Action {
         #[arg(long, value_name = "BYTES", requires = "first")]
         #[arg(value_parser = PossibleValuesParser::new(["512", "4096"]).try_map(|bytes| bytes.parse::<u32>()))]
         sector_size: Option<u32>,
+        #[command(flatten)]
+        change: ChangeOptions,
     },
     /// Run the replication daemon (used by hotspare-replicate@VOLUME.service).
     Run { volume: String },
@@ -60,7 +62,12 @@ pub enum Action {
     Cleanup { volume: String },
     /// Compare all replicas online and resync blocks that differ, after saving them. Run on the primary. Exits with status 1 if blocks
     /// differed and 75 if a replica was unavailable. hotspare-verify@VOLUME.timer runs this weekly.
-    Verify { volume: String },
+    Verify {
+        /// Name of the volume.
+        volume: String,
+        #[command(flatten)]
+        change: ChangeOptions,
+    },
     /// List, export or discard the versions that this node saved because its replica differed from the primary.
     Saved {
         /// Name of the volume.
@@ -74,10 +81,17 @@ pub enum Action {
         /// Accept the primary's data and delete all saved versions.
         #[arg(long, conflicts_with = "to")]
         discard: bool,
+        #[command(flatten)]
+        change: ChangeOptions,
     },
     /// Grow the volume to the size of its smallest replica. Run on the primary after enlarging every backing and
     /// restarting every hotspare-replicate@VOLUME.service, then grow the file system.
-    Resize { volume: String },
+    Resize {
+        /// Name of the volume.
+        volume: String,
+        #[command(flatten)]
+        change: ChangeOptions,
+    },
     /// Suspend I/O to the local backing for a while, or until the daemon exits (used by `hotspare drill disk`).
     #[command(hide = true)]
     Stall {
@@ -94,4 +108,36 @@ pub enum Action {
         #[arg(long)]
         json: bool,
     },
+}
+
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub struct ChangeOptions {
+    /// Show the plan without changing anything.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Has no effect, because this command does not ask for confirmation.
+    #[arg(long)]
+    pub yes: bool,
+    /// Print JSON, with the key `changed`.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_that_hotspare_forwards_follow_its_convention() {
+        let lines = hotspare_ui::args::FORWARDED_VOLUME_COMMANDS.lines().skip(1);
+        for name in lines.filter_map(|it| it.split_whitespace().next()) {
+            let options = if name == "status" {
+                "--json"
+            } else {
+                "--json --dry-run --yes"
+            };
+            let words = format!("hotspare-replicate {name} data {options}");
+            assert!(Args::try_parse_from(words.split(' ')).is_ok(), "{words}");
+        }
+    }
 }

@@ -10,6 +10,7 @@ use hotspare_backing::length;
 use hotspare_config::Volume;
 use hotspare_daemon::{say, say_error};
 use hotspare_os::prelude::*;
+use hotspare_ui::{args::Confirmation, outcome};
 use hotspare_volume::geometry::BLOCK;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -88,7 +89,10 @@ pub fn status(volume: &str, json: bool) -> Result<Exit> {
 }
 
 /// Verifies all replicas and prints the result.
-pub fn verify(volume: &str) -> Result<Exit> {
+pub fn verify(volume: &str, confirmation: Confirmation) -> Result<Exit> {
+    if !confirmation.proceeds(true, &format!("compare the replicas of volume {volume}")) {
+        return Ok(Exit::Done);
+    }
     let what =
         format!("verification to finish (for progress, run: hotspare volume status {volume})");
     match call(volume, &EngineRequest::Verify, &what, None)? {
@@ -108,6 +112,7 @@ pub fn verify(volume: &str) -> Result<Exit> {
                 help = "Either version may be the damaged one. On the standby, run: hotspare volume saved {volume}"
             );
             ensure!(missed.is_empty(), TempFail, "{message}");
+            outcome::set("changed", false);
             say!("{message}");
             Ok(Exit::Done)
         }
@@ -123,6 +128,11 @@ fn load_saved(volume: &str) -> Result<SavedVersions> {
 /// Lists the saved versions.
 pub fn list_saved(volume: &str) -> Result<Exit> {
     let saved = load_saved(volume)?;
+    outcome::note_change(false);
+    outcome::set(
+        "saved_blocks",
+        Vec::from_iter(saved.versions().map(|it| it.len())),
+    );
     for (n, entries) in saved.versions().enumerate() {
         say!("version {}: {} blocks saved", n + 1, entries.len());
     }
@@ -138,7 +148,12 @@ pub fn list_saved(volume: &str) -> Result<Exit> {
 }
 
 /// Writes a saved version to a sparse file.
-pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
+pub fn export_saved(
+    volume: &str,
+    number: usize,
+    path: &Path,
+    confirmation: Confirmation,
+) -> Result<Exit> {
     let status = query(volume)?;
     ensure!(
         (1..=load_saved(volume)?.versions().count()).contains(&number),
@@ -152,6 +167,12 @@ pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
         "cannot write to {}; name a file that does not exist yet",
         path.display()
     );
+    if !confirmation.proceeds(
+        true,
+        &format!("write version {number} to {}", path.display()),
+    ) {
+        return Ok(Exit::Done);
+    }
 
     // Until the end, the image holds the primary's version, so it must not have its name yet.
     let partial = &format!("{}.part", path.display());
@@ -193,9 +214,19 @@ pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
 }
 
 /// Deletes the saved versions.
-pub fn discard_saved(volume: &str) -> Result<Exit> {
+pub fn discard_saved(volume: &str, confirmation: Confirmation) -> Result<Exit> {
+    let saved = load_saved(volume)?;
+    let is_change = saved.path.exists() || saved.newest().is_some();
+    outcome::note_change(is_change);
+    if confirmation.dry_run {
+        confirmation.proceeds(
+            is_change,
+            &format!("delete saved versions of volume {volume}"),
+        );
+        return Ok(Exit::Done);
+    }
     // Freeing a large file is slow. While it is open here, that does not block the engine.
-    let _data = File::open(load_saved(volume)?.path);
+    let _data = File::open(saved.path);
     match receive(volume, &mut connect(volume, &EngineRequest::Discard)?)? {
         EngineReply::Discarded => {
             say!("volume {volume}: the saved versions are deleted");
@@ -219,11 +250,17 @@ pub fn stall(volume: &str, seconds: u64) -> Result<Exit> {
 }
 
 /// Grows the volume to the capacity of its replicas.
-pub fn resize(volume: &Volume) -> Result<Exit> {
+pub fn resize(volume: &Volume, confirmation: Confirmation) -> Result<Exit> {
     let name = &volume.name;
+    let before = query(name)?;
+    if confirmation.dry_run {
+        confirmation.proceeds(before.room > before.bytes, &format!("grow volume {name}"));
+        return Ok(Exit::Done);
+    }
     let what = "all replicas to confirm the new size";
     match call(name, &EngineRequest::Resize, what, Some(RESIZE_TIMEOUT))? {
         EngineReply::Resized { bytes } => {
+            outcome::note_change(bytes != before.bytes);
             say!("volume {name}: resized to {bytes} bytes on all replicas");
 
             if let Some(key) = &volume.stack.key_file {

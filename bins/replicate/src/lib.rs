@@ -23,6 +23,7 @@ use hotspare_config::{Config, Group, Volume};
 use hotspare_daemon::say_error;
 use hotspare_daemon::{block, clock, identity, notify, run};
 use hotspare_os::prelude::*;
+use hotspare_ui::{args::Confirmation, outcome};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -48,10 +49,28 @@ pub fn main() -> ExitCode {
         return udev::print_properties(&paths);
     }
 
-    run(|args: Args| execute(&args))
+    run(|args: Args| {
+        use args::Action::*;
+
+        let options = match args.action {
+            Create { change, .. }
+            | Verify { change, .. }
+            | Saved { change, .. }
+            | Resize { change, .. } => change,
+            _ => args::ChangeOptions::default(),
+        };
+        let confirmation = Confirmation {
+            dry_run: options.dry_run,
+            yes: options.yes,
+        };
+        match options.json {
+            true => outcome::print_as_json(true, || execute(&args, confirmation)),
+            false => execute(&args, confirmation),
+        }
+    })
 }
 
-fn execute(args: &Args) -> Result<Exit> {
+fn execute(args: &Args, confirmation: Confirmation) -> Result<Exit> {
     use args::Action::*;
 
     let (Create { volume, .. }
@@ -60,9 +79,9 @@ fn execute(args: &Args) -> Result<Exit> {
     | End { volume }
     | Activate { volume }
     | Cleanup { volume }
-    | Verify { volume }
+    | Verify { volume, .. }
     | Saved { volume, .. }
-    | Resize { volume }
+    | Resize { volume, .. }
     | Stall { volume, .. }
     | Status { volume, .. }) = &args.action;
     // A replica is created before the edit that adds it is applied.
@@ -82,15 +101,15 @@ fn execute(args: &Args) -> Result<Exit> {
         End { .. } => device::remove(&spec.name, spec.id),
         Activate { .. } => stack::activate(spec, &group.name),
         Cleanup { .. } => device::cleanup::run(spec, &group.name),
-        Verify { .. } => commands::verify(&spec.name),
-        Saved { discard: true, .. } => commands::discard_saved(volume),
+        Verify { .. } => commands::verify(&spec.name, confirmation),
+        Saved { discard: true, .. } => commands::discard_saved(volume, confirmation),
         Saved {
             to: Some(image),
             number,
             ..
-        } => commands::export_saved(volume, *number, image),
+        } => commands::export_saved(volume, *number, image, confirmation),
         Saved { .. } => commands::list_saved(volume),
-        Resize { .. } => commands::resize(spec),
+        Resize { .. } => commands::resize(spec, confirmation),
         Stall { seconds, .. } => commands::stall(&spec.name, *seconds),
         Status { json, .. } => commands::status(&spec.name, *json),
         Create {
@@ -112,6 +131,7 @@ fn execute(args: &Args) -> Result<Exit> {
                 format: format.as_deref(),
                 destroy,
                 sector_size: *sector_size,
+                dry_run: confirmation.dry_run,
             };
             if *if_blank {
                 return create::create_if_blank(&config.cluster, group, spec, me, options);

@@ -57,7 +57,7 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
                 .any(|it| it.name == group.name && it.paused);
             enter(group, was_paused, owns_pause)?;
         }
-    } else if flag.is_some() {
+    } else if confirmation.proceeds(flag.is_some(), &format!("end a repair of {}", group.name)) {
         leave(group, owns_pause)?;
         if is_pinned(&status) {
             say!(
@@ -67,12 +67,6 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
             request_pause(Some(&group.name), false)?;
         }
         say!("{} has left storage maintenance mode", group.name);
-    } else {
-        hotspare_ui::outcome::note_change(false);
-        say!(
-            "{} is not in storage maintenance mode on this node",
-            group.name
-        );
     }
     Ok(Exit::Done)
 }

@@ -39,6 +39,8 @@ pub struct CreateOptions<'a> {
     pub destroy: &'a [String],
     /// Overrides the logical sector size.
     pub sector_size: Option<u32>,
+    /// Stop after the checks and the plan.
+    pub dry_run: bool,
 }
 
 impl CreateOptions<'_> {
@@ -113,17 +115,30 @@ pub fn create(
         content,
     );
 
-    let mut saved = SavedVersions::load(dir, &volume.name).reading(dir)?;
-    match existing.content().filter(|_| !options.first && !options.may_destroy(LAST_COPY)) {
-Some(content) if existing::is_abandoned(content, volume, &record) => saved.save_unreplicated(&backing, content).context(Exit::IoErr, "cannot save the writes that only this replica has")
-.help(format!("Make room in {}, or discard them with: hotspare volume create {} --again --destroy {LAST_COPY}", dir.display(), volume.name))?,
-_ => saved.end(), // A new replica has none of the old blocks.
-}
-
     say!(
         "{shown}: {}",
         describe_plan(&volume.name, options, &existing, &found, &destroyed)
     );
+    if options.dry_run {
+        return Ok(Exit::Done);
+    }
+
+    let mut saved = SavedVersions::load(dir, &volume.name).reading(dir)?;
+    let is_kept = !options.first && !options.may_destroy(LAST_COPY);
+    match existing.content().filter(|_| is_kept) {
+        Some(content) if existing::is_abandoned(content, volume, &record) => {
+            let help = format!(
+                "Make room in {}, or discard them with: hotspare volume create {} --again --destroy {LAST_COPY}",
+                dir.display(),
+                volume.name
+            );
+            let result = saved.save_unreplicated(&backing, content);
+            let what = "cannot save the writes that only this replica has";
+            result.context(Exit::IoErr, what).help(help)?
+        }
+        _ => saved.end(), // A new replica has none of the old blocks.
+    }
+
     if !destroyed.is_empty() || options.format.is_some() {
         let size = backing.capacity;
         drop(backing); // wipefs and mkfs need exclusive access

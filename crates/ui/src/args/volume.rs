@@ -10,8 +10,7 @@ Commands that run on one node (see hotspare-replicate(8)):
   verify        Compare the replicas and resync differences
   saved         Export or discard the data that a resync replaced
   create        Create this node's replica
-  resize        Grow the volume to the size of its backings
-  force         Promote an outdated replica";
+  resize        Grow the volume to the size of its backings";
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
@@ -99,7 +98,7 @@ pub enum VolumeCommand {
         #[command(flatten)]
         named: GroupOption,
         /// End the repair and start the services again.
-        #[arg(long, conflicts_with = "dry_run")]
+        #[arg(long)]
         done: bool,
         #[command(flatten)]
         confirmation: Confirmation,

@@ -41,6 +41,7 @@ pub fn create_if_blank(
     let path = backing.path.display();
     let name = &volume.name;
     if has_metadata(backing, name) {
+        hotspare_ui::outcome::note_change(false);
         say!("{path} already contains a replica; nothing to do");
         return Ok(Exit::Done);
     }

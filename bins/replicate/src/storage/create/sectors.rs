@@ -54,6 +54,7 @@ mod tests {
         format: None,
         destroy: &[],
         sector_size: None,
+        dry_run: false,
     };
     const FORMAT: CreateOptions<'static> = CreateOptions {
         format: Some("ext4"),
