@@ -99,13 +99,15 @@ pub fn send(token: u64, probes: &[Probe]) -> Vec<u32> {
         let udp: Vec<_> = udp
             .flat_map(|probe| destinations(probe).into_iter().map(|to| (probe.id, to)))
             .collect();
-        for _ in 0..REPEATS {
+        for repeat in 0..REPEATS {
+            if repeat > 0 {
+                std::thread::sleep(REPEAT_INTERVAL);
+            }
             for (id, to) in &udp {
                 let payload = [&id.to_be_bytes()[..], &token.to_be_bytes()].concat();
                 let socket = if to.is_ipv4() { &v4 } else { &v6 };
                 let _ = socket.as_ref().map(|socket| socket.send_to(&payload, to));
             }
-            std::thread::sleep(REPEAT_INTERVAL);
         }
 
         tcp.into_iter()

@@ -33,7 +33,7 @@ use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
 use hotspare_node::edit::{parse, set_keys};
 use hotspare_os::prelude::*;
-use hotspare_remote::{Facts, Node, Ssh, identify};
+use hotspare_remote::{Facts, Hosts, Node, Ssh, identify};
 use hotspare_ui::args::{Confirmation, Setup};
 use hotspare_wire::Key;
 use layout::{Layout, plan};
@@ -152,7 +152,11 @@ fn create(
         args, preparation, ..
     } = &*options;
     let draft = preparation.with_paths(draft)?;
-    let config = check(&draft, &all, preparation)?;
+    let is_repeat = existing.as_ref() == Some(&draft) && is_complete(args, &all, &draft);
+    let config = match is_repeat {
+        true => parse(&draft)?,
+        false => check(&draft, &all, preparation)?,
+    };
     options.check_budget(&config)?;
     if existing.is_some() {
         pair::check_existing(&args.pair, &config)?;
@@ -164,6 +168,10 @@ fn create(
     let disk = pair::plan_disk(options, &draft, existing.is_some())?;
     let ports = PortTest::run(&Ssh, &config, &args.nodes);
     ensure_no_problems(&ports.problems())?;
+    if is_repeat && ports.plan().is_empty() {
+        confirmation.proceeds(false, "change the cluster, which exists already");
+        return Ok(Exit::Done);
+    }
     let migration = (!args.data.data.is_empty() && !args.adopt)
         .then(|| plan_migration(cluster, &args.data, &draft, &plan.candidates[0], &all))
         .transpose();
@@ -186,15 +194,7 @@ fn create(
             .as_ref()
             .map_or("", |migration| &migration.summary)
         + &warnings.concat();
-    let is_repeat = existing.as_ref() == Some(&draft)
-        && all.values().all(|it| it.runs && !it.knows_no_primary)
-        && migration.as_ref().is_none_or(|it| it.is_committed)
-        && ports.plan().is_empty()
-        && args.copy_from.is_none()
-        && !args.adopt;
-    let is_approved = confirmation.approve(&summary)?;
-    hotspare_ui::outcome::set("changed", !is_repeat);
-    if !is_approved {
+    if !confirmation.approve(&summary)? {
         return Ok(Exit::Done);
     }
 
@@ -251,6 +251,22 @@ fn create(
         .take(1)
         .for_each(offer_checks);
     Ok(Exit::Done)
+}
+
+/// Returns whether an earlier run has finished, and every node still runs its configuration `text`.
+fn is_complete(args: &Setup, all: &FactsByNode, text: &str) -> bool {
+    let runs_text = |facts: &Facts| {
+        let has_text = facts
+            .text
+            .as_ref()
+            .is_some_and(|it| is_equivalent(it, text));
+        let has_key = facts.key.as_ref().is_some_and(|it| text.contains(it));
+        facts.runs && !facts.knows_no_primary && has_text && has_key
+    };
+    args.copy_from.is_none()
+        && !args.adopt
+        && !Ssh.has_note(rollout::SUBJECT)
+        && all.values().all(runs_text)
 }
 
 /// Checks whether the standbys can start the service, and names the optional steps that show more.

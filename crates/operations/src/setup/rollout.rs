@@ -13,6 +13,9 @@ use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
 use std::collections::BTreeSet;
 
+/// Names the note that the nodes keep until the plan has finished.
+pub const SUBJECT: &str = "setup.cluster";
+
 #[derive(Clone)]
 pub struct Deployment {
     pub text: String,
@@ -128,7 +131,7 @@ impl Deployment {
     pub fn plan(self) -> Plan {
         let source = self.source();
         let mut plan = Plan::default();
-        plan.subject = Some("setup.cluster".into());
+        plan.subject = Some(SUBJECT.into());
         plan.way_back = match &self.database {
             Some(_) => {
                 "To undo this, see \"Stop using replication\" in replicas.md of the manual.".into()
