@@ -100,7 +100,7 @@ fn report_up(group: &str) -> Result<Exit> {
 fn give_up(failed: &str) -> Result<Exit> {
     let (group, unit) = failed.split_once(':').unwrap_or((failed, ""));
     if let Some(why) = manual_action(unit) {
-        say!("{group}: {unit} {why}; no failover is needed");
+        say!("{group}: {unit} {why}, which does not count as a failure");
         return Ok(Exit::Done);
     }
 

@@ -185,7 +185,13 @@ impl VolumeClients {
         self.connected.keys().next().map_or("", String::as_str)
     }
 
-    /// Returns the first volume whose local replica is unusable.
+    /// Returns whether the daemon of the first replica that cannot be promoted is running.
+    pub fn is_blocker_running(&self) -> bool {
+        self.promotion_blocker()
+            .is_some_and(|it| self.connected.contains_key(it))
+    }
+
+    /// Returns the first volume whose local replica cannot be promoted.
     pub fn promotion_blocker(&self) -> Option<&str> {
         self.requests.first_unpromotable()
     }

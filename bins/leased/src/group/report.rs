@@ -85,6 +85,8 @@ impl GroupDriver {
         let condition = self.condition(&status, me);
         if is_primary(condition) {
             self.record_primary(config, me, now, status.epoch, history);
+        } else if status.is_stopped {
+            self.reported.last_primary = None; // A deliberate stop is not an outage.
         } else if let Some((silent, node)) = status
             .peers
             .iter()

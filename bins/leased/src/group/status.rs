@@ -252,6 +252,11 @@ impl GroupDriver {
                  unless the data is in a local directory: hotspare volume create {0} --first --again where the data is)",
                 self.replicas.promotion_blocker().unwrap_or_default()
             ),
+            (false, Some(copies))
+                if !copies.is_in_sync(me.id) && self.replicas.is_blocker_running() =>
+            {
+                return Some(out_of_sync("it needs a resync"));
+            }
             (false, Some(_)) => format!(
                 "its replica is unusable (hotspare volume status {0}; journalctl -u hotspare-replicate@{0})",
                 self.replicas.promotion_blocker().unwrap_or_default()
