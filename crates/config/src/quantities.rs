@@ -79,6 +79,7 @@ fn unit_nanos(word: &str) -> Option<u128> {
         "m" | "min" | "mins" | "minute" | "minutes" => seconds(60),
         "h" | "hr" | "hrs" | "hour" | "hours" => seconds(3600),
         "d" | "day" | "days" => seconds(86400),
+        "w" | "week" | "weeks" => seconds(7 * 86400),
         _ => None,
     }
 }
