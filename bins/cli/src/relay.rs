@@ -15,8 +15,12 @@ fn other_nodes(command: &Command) -> Result<Vec<String>> {
             let GroupCommand { group, .. } = it;
             (None, Some(group))
         }
-        Command::Pause { group, .. } | Command::Resume { group, .. } => (None, group.as_ref()),
-        Command::Volume {
+        Command::Pause { group, .. } | Command::Resume { group, .. } if group.is_some() => {
+            (None, group.as_ref())
+        }
+        Command::Pause { .. }
+        | Command::Resume { .. }
+        | Command::Volume {
             command: Some(VolumeCommand::List),
             ..
         } if node::is_witness() => (None, None),
@@ -43,7 +47,11 @@ fn other_nodes(command: &Command) -> Result<Vec<String>> {
             let first = config.volumes().next();
             first.map_or_default(|(group, _)| group.candidates.clone())
         }
-        _ => Vec::new(),
+        _ => {
+            let has_all = |name: &String| config.groups_of(name).count() == config.groups.len();
+            let names = config.nodes.iter().map(|it| it.name.clone());
+            names.filter(has_all).collect()
+        }
     };
     if nodes.contains(&me) {
         return Ok(Vec::new());

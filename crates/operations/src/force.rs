@@ -44,9 +44,9 @@ pub fn run(args: &Force) -> Result<Exit> {
     if let Some(node) = &args.takeover_from {
         takeover::take_over(node, reason, args.ignore_address, confirmation)
     } else if let Some(node) = &args.back {
-        rejoin(node)
+        rejoin(node, confirmation)
     } else if args.vote {
-        restore_vote(&arbiter_status()?)
+        restore_vote(&arbiter_status()?, confirmation)
     } else if let Some(volume) = &args.volume {
         promote_replica(volume, reason, confirmation)
     } else if let Some(group) = &args.replica {
@@ -192,14 +192,13 @@ fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> R
 }
 
 /// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
-fn rejoin(name: &str) -> Result<Exit> {
+fn rejoin(name: &str, confirmation: Confirmation) -> Result<Exit> {
     let config = load()?;
     let is_listed = |it: &QuorumOverride| it.lost.iter().any(|lost| lost == name);
     let Some(mut forced) = config.forced.clone().filter(is_listed) else {
         fail!(Usage, "\"{name}\" has not been declared lost");
     };
-    if !config.is_lost(name) {
-        say!("{name} has already been allowed to rejoin.");
+    if !confirmation.proceeds(config.is_lost(name), &format!("let {name} rejoin")) {
         return Ok(Exit::Done);
     }
 
@@ -216,7 +215,7 @@ fn rejoin(name: &str) -> Result<Exit> {
 }
 
 /// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
-fn restore_vote(votes: &[ClusterStatus]) -> Result<Exit> {
+fn restore_vote(votes: &[ClusterStatus], confirmation: Confirmation) -> Result<Exit> {
     let config = load()?;
     let node = &identity::this_node(&config, None)?.name;
     // A node that votes acts for a quorum disk that is rejoining.
@@ -238,19 +237,19 @@ fn restore_vote(votes: &[ClusterStatus]) -> Result<Exit> {
     else {
         fail!(Usage, "\"{me}\" is not rejoining the cluster");
     };
-    if forced.votes.contains(&me) {
-        say!("{me} is already a voter.");
-        return Ok(Exit::Done);
-    }
+    let lacks_vote = !forced.votes.contains(&me);
     let own = votes.iter().find(|it| it.cluster == config.cluster);
     let voter = own.and_then(|it| disk.map_or(Some(it), |_| it.quorum_disk(&me)));
     ensure!(
-        voter.is_some_and(|it| has_caught_up(&config, it)),
+        !lacks_vote || voter.is_some_and(|it| has_caught_up(&config, it)),
         TempFail,
         "this node's arbiter has not caught up with the other voters yet",
         help = "Try again in a minute."
     );
 
+    if !confirmation.proceeds(lacks_vote, &format!("restore the vote of {me}")) {
+        return Ok(Exit::Done);
+    }
     forced.votes.push(me.clone());
     log_decision(&forced, &format!("restored the vote of {me}"));
     say!("{me} is a voter again.");

@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 /// How long the other candidates may take to follow, apart from stopping services and waiting for a lease.
 const FOLLOW_TIME: Duration = Duration::from_secs(10);
+/// How long a start waits for a last primary that may be gone. The lease is free, so that node needs only one vote.
+const HEAD_START: Duration = Duration::from_secs(3);
 
 pub fn stop(name: &str, confirmation: Confirmation) -> Result<Exit> {
     let group = status(name)?;
@@ -126,7 +128,13 @@ fn start_and_wait(group: &GroupStatus) -> Result<Exit> {
     let holder = || group_status(name)?.holder;
     request_pause(Some(name), true)?;
     request_stop(name, false)?;
-    let mut primary = wait::poll(FOLLOW_TIME / 2 + lease, 50, holder, Option::is_some);
+    let is_expected = group.paused || group.holder.is_some();
+    let head_start = if is_expected {
+        FOLLOW_TIME + lease
+    } else {
+        HEAD_START
+    };
+    let mut primary = wait::poll(head_start, 50, holder, Option::is_some);
     if !group.paused {
         request_pause(Some(name), false)?;
         primary = wait::poll(FOLLOW_TIME * 3 + lease, 50, holder, Option::is_some);

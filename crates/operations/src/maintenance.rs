@@ -36,6 +36,16 @@ pub fn enter(confirmation: Confirmation) -> Result<Exit> {
         || roles.any(|it| matches!(it, Role::Primary | Role::Starting));
     outcome::note_change(is_change);
     if confirmation.dry_run {
+        for state in Snapshot::collect()?.groups() {
+            let runs_here = state.primary().is_some_and(|it| it.name == status.node);
+            ensure!(
+                !runs_here || state.switchover_targets().next().is_some(),
+                No,
+                "the command would be refused, because no standby can take over {}",
+                state.group.name,
+                help = "Run: hotspare status"
+            );
+        }
         confirmation.proceeds(is_change, &format!("move all groups off {}", status.node));
         return Ok(Exit::Done);
     }

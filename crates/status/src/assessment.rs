@@ -12,13 +12,13 @@ use super::group::{self, GroupState};
 use super::snapshot::Snapshot;
 use super::verdict::{Assessment, Diagnosis, DiagnosisKind, Protection, Verdict};
 use crate::explanation::Explanation;
-use hotspare_config::PATH;
+use hotspare_config::{Config, PATH};
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::takeover::{Loss, Outlook};
 use hotspare_ipc::{ControlError, health};
 use hotspare_os::prelude::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const START_DAEMONS: &str = "systemctl enable --now hotspare.target";
 pub(crate) const START_ARBITER: &str = "systemctl start hotspare-arbiter";
@@ -120,7 +120,7 @@ fn assess_group<'a>(
             findings.extend(reachability::assess(&state));
             (successors, findings)
         }
-        _ if state.is_stopped() => Default::default(),
+        _ if state.is_stopped() => (Vec::new(), absent_while_stopped(config, &state)),
         (cut_off, _) => {
             let outage = match cut_off {
                 Some(loss) => outage::cut_off(snapshot, &state, loss),
@@ -179,6 +179,24 @@ fn assess_group<'a>(
         "OK needs a successor"
     );
     assessment
+}
+
+/// Reports the nodes that a stopped group would miss at its start.
+fn absent_while_stopped(config: &Config, state: &GroupState) -> Vec<Diagnosis> {
+    let mut absent = BTreeSet::from_iter(state.missing());
+    let is_silent = |name: &&String| state.answering().is_some_and(|it| !it.contains(name));
+    absent.extend(config.voters.iter().filter(is_silent).cloned());
+
+    let group = &state.group.name;
+    let finding = |name: String| {
+        finding!(
+            QuorumAtRisk,
+            "{group} is stopped, and {name} is unreachable"
+        )
+        .on(&name)
+        .advise([format!("check the power and network of {name}")])
+    };
+    absent.into_iter().map(finding).collect()
 }
 
 /// Returns the advice of the candidates and the health of the voters, which leave every standby able to take over.

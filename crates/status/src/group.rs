@@ -142,6 +142,13 @@ impl<'a> GroupState<'a> {
         self.with(Primary).chain(self.with(Incomplete)).next()
     }
 
+    /// Returns the standbys that would accept a switchover, which a pause alone does not prevent.
+    pub fn switchover_targets(&self) -> impl Iterator<Item = &CandidateState> {
+        let only_waits = |it: &CandidateState| it.paused && it.faults().len() == 1;
+        self.with(Ready)
+            .chain(self.with(Unready).filter(move |it| only_waits(it)))
+    }
+
     /// Returns whether an operator has stopped the group, and no node still runs it.
     pub fn is_stopped(&self) -> bool {
         self.cut_off.is_none()

@@ -551,7 +551,7 @@ pub struct Force {
     #[arg(long, requires = "takeover_from")]
     pub ignore_address: bool,
     /// Show what would be lost without changing anything.
-    #[arg(long, conflicts_with_all = ["back", "vote"])]
+    #[arg(long)]
     pub dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(long)]

@@ -48,6 +48,10 @@ with subtest("a stop from the witness is deliberate, and outlasts resume, switch
     reboot(beta, alpha)
     t.assertIn("STOPPED  an operator has stopped tasks", beta.wait_until_succeeds("hotspare status", timeout=90))
     t.assertEqual(runs_on("job"), [])
+    witness.crash()
+    beta.wait_until_succeeds("(hotspare status || true) | grep 'tasks is stopped, and witness is unreachable'")
+    witness.start()
+    witness.wait_until_succeeds("hotspare status", timeout=90)
 
 with subtest("it starts and restarts on its last primary"):
     change_once(beta, "start --group tasks")
@@ -60,6 +64,7 @@ with subtest("it starts and restarts on its last primary"):
 
 with subtest("out and back take another node's name"):
     change_once(witness, "out beta")
+    t.assertIn("no standby can take over", alpha.fail("hotspare out --dry-run 2>&1"))
     beta.succeed("test -e /var/lib/hotspare/out")
     change_once(alpha, "back beta")
     t.assertIn("no node gamma", alpha.fail("hotspare out gamma 2>&1"))
@@ -67,6 +72,8 @@ with subtest("out and back take another node's name"):
 
 with subtest("only the paused group stays down after a power cut"):
     t.assertFalse(changes(alpha, "switchover default --to alpha"))
+    change_once(witness, "pause")
+    change_once(witness, "resume")
     change_once(witness, "pause tasks")
     alpha.succeed("hotspare restart tasks")
     wait_for("pause", lambda: group_status(beta, "tasks").get("paused"), beta)
@@ -85,3 +92,6 @@ with subtest("a push and an addition change something once"):
     t.assertFalse(changes(alpha, "apply"))
     change_once(beta, "setup --group tasks --address 192.0.2.110/24")
     beta.wait_until_succeeds("ip -o address | grep 192.0.2.110/")
+
+with subtest("the cluster is dissolved once"):
+    t.assertEqual([changes(beta, f"dissolve {it}") for it in ("--dry-run", "--yes", "--yes")], [True, True, False])

@@ -1,7 +1,6 @@
 //! `hotspare switchover`.
 
 use hotspare_cluster::switchover::{switchover, switchover_to, warn_of_unhealthy_target};
-use hotspare_core::eligibility::CandidateCondition::Ready;
 use hotspare_os::prelude::*;
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::{args::Confirmation, outcome};
@@ -13,6 +12,9 @@ pub fn run(group: String, to: Option<String>, confirmation: Confirmation) -> Res
     let holder = hotspare_node::control::group_status(&group).and_then(|it| it.holder);
     outcome::note_change(to.is_none() || to != holder);
     warn_of_unhealthy_target(&group, to.as_deref());
+    hotspare_remote::interrupts::explain(
+        "The switchover continues. For its outcome, run: hotspare status --wait",
+    );
     match to {
         Some(to) => switchover_to(group, to),
         None => switchover(group, None),
@@ -29,13 +31,9 @@ fn predict(group: &str, to: Option<&String>, confirmation: Confirmation) -> Resu
     )?;
     let primary = state.primary().map(|it| &it.name);
 
-    // A standby that only a pause holds back accepts a switchover.
-    let mut standbys = state.reporting().filter(|it| Some(&it.name) != primary);
     let me = Some(&snapshot.me).filter(|it| Some(*it) != primary);
-    let target = standbys.find(|node| {
-        let only_waits = node.paused && node.faults().len() == 1;
-        to.or(me).is_none_or(|it| *it == node.name) && (node.condition == Some(Ready) || only_waits)
-    });
+    let mut targets = state.switchover_targets();
+    let target = targets.find(|node| to.or(me).is_none_or(|it| *it == node.name));
     let name = target
         .map(|it| &it.name)
         .or(to.filter(|it| Some(*it) == primary));

@@ -100,9 +100,29 @@ fn stop_roles(roles: &[(&str, &String)]) -> Result {
     Ok(())
 }
 
+/// Returns whether all nodes of the cluster that this one has left have left it too.
+fn is_dissolved() -> bool {
+    let former = hotspare_node::node::load(Path::new(CONFIG_BACKUP)).ok();
+    former
+        .filter(|_| !Path::new(PATH).exists())
+        .is_some_and(|config| {
+            hotspare_remote::login::register(&config);
+            let has_left = |name| {
+                Node::ssh(name)
+                    .config_state()
+                    .is_ok_and(|it| it.active.is_empty())
+            };
+            config.active_nodes().all(|node| has_left(&node.name))
+        })
+}
+
 /// Dissolves the cluster. Each group's services keep running on its primary.
 pub fn dissolve(keeps_addresses: bool, confirmation: Confirmation) -> Result<Exit> {
     require_root()?;
+    if is_dissolved() {
+        confirmation.proceeds(false, "dissolve the cluster");
+        return Ok(Exit::Done);
+    }
     let config = hotspare_node::node::load(Path::new(PATH))?;
     if let Some((group, help)) = config
         .groups
