@@ -30,6 +30,8 @@ pub struct Exchange {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     greeted: bool,
+    /// The output up to this line is not the process's own, and is dropped.
+    pub marker: Option<&'static str>,
     /// Why the process was abandoned.
     error: Option<String>,
 }
@@ -52,6 +54,7 @@ impl Exchange {
             stdout: Vec::new(),
             stderr: Vec::new(),
             greeted: false,
+            marker: None,
             error: None,
         };
         exchange.wait_until(|it| it.unsent.is_empty());
@@ -60,6 +63,7 @@ impl Exchange {
 
     /// Returns the next line of output, or `None` at its end and after a timeout.
     pub fn line(&mut self) -> Option<String> {
+        self.skip_to_marker();
         self.wait_until(|it| it.stdout.contains(&b'\n') || it.child.stdout.is_none());
         let end = self.stdout.iter().position(|byte| *byte == b'\n')?;
         Some(
@@ -80,6 +84,7 @@ impl Exchange {
     /// Closes the input, and returns the remaining output when the process has exited.
     pub fn finish(mut self) -> Result<Output, RemoteError> {
         self.child.stdin = None;
+        self.skip_to_marker();
         let mut status = None;
         self.wait_until(|it| {
             status = it.child.try_wait().ok().flatten();
@@ -98,6 +103,12 @@ impl Exchange {
                 Exit::Unavailable,
                 error.unwrap_or_default(),
             )),
+        }
+    }
+
+    fn skip_to_marker(&mut self) {
+        if let Some(marker) = self.marker.take() {
+            while self.line().is_some_and(|it| !it.ends_with(marker)) {}
         }
     }
 
@@ -287,5 +298,20 @@ mod tests {
                 |output| output.stdout.len() == 1 << 20 && output.stderr == output.stdout
             )
         );
+    }
+
+    #[test]
+    fn the_output_before_the_marker_is_dropped() {
+        let start = || {
+            let mut exchange = start(
+                "date; sleep 0.2; printf welcome; echo MARK; echo own",
+                String::new(),
+                LONG,
+            );
+            exchange.marker = Some("MARK");
+            exchange
+        };
+        assert_eq!(start().line().as_deref(), Some("own"));
+        assert!(start().finish().is_ok_and(|it| it.stdout == b"own\n"));
     }
 }

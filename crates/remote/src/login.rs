@@ -20,6 +20,8 @@ const SSH_OPTIONS: [&str; 5] = [
     "ControlPersist=300",
     "RemoteCommand=none",
 ];
+/// This line separates the output of the shell's start-up files from that of `hotspare node`.
+const MARKER: &str = "hotspare-output";
 const SSH_FAILED: i32 = 255;
 /// With `-k`, sudo always consumes the first line of input, so the password never reaches hotspare.
 const SUDO_WITH_PASSWORD: [&str; 3] = ["-S", "-k", "--prompt="];
@@ -39,6 +41,8 @@ pub struct Login {
     password: Option<String>,
     /// Whether the node sends a greeting, which a standalone witness does not.
     pub greets: bool,
+    /// Whether the node prints the [`MARKER`], which a forced command does not.
+    has_marker: bool,
 }
 
 /// Returns the effective ssh configuration for node `name`, as `ssh -G` prints it.
@@ -90,6 +94,7 @@ pub fn establish(
     }
 
     login.greets = has_greeting(&result.stderr);
+    login.has_marker = String::from_utf8_lossy(&result.stdout).contains(MARKER);
     verify(&login).inspect_err(|_| drop(login.control(&["-O", "exit"])))?;
     registry().established.insert(name.into(), login.clone());
     Ok(login)
@@ -172,14 +177,16 @@ impl Login {
         } else {
             Duration::MAX
         };
-        self.start(
+        let mut exchange = self.start(
             &format!("{padding}{request}\n"),
             Timeouts {
                 greeting,
                 keepalive: TIMEOUT,
                 reply,
             },
-        )
+        )?;
+        exchange.marker = self.has_marker.then_some(MARKER);
+        Ok(exchange)
     }
 
     fn start(&self, input: &str, timeouts: Timeouts) -> Result<Exchange, RemoteError> {
@@ -196,7 +203,7 @@ impl Login {
             // This form means the same in every login shell, including fish and tcsh.
             let sudo = sudo.join(" ");
             let script = format!(
-                "[ $(id -u) = 0 ] && exec hotspare node; LC_ALL=C exec sudo {sudo} hotspare node"
+                "echo {MARKER}; [ $(id -u) = 0 ] && exec hotspare node; LC_ALL=C exec sudo {sudo} hotspare node"
             );
             command = self.ssh();
             command.args(["-T", "--", destination, &format!("sh -c '{script}'")]);

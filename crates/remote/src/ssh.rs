@@ -120,7 +120,7 @@ fn verify_release(login: &Login, name: &str) -> Result<(), RemoteError> {
 pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
     let login = log_in(name)?;
     let mut call = shield(|| send(login, name, registry::recipient(name), request))?;
-    // Shell startup files may print lines of their own.
+    // A request may print warnings first.
     if std::iter::repeat_with(|| call.line())
         .take_while(|line| !line.is_empty())
         .any(|line| line == READY)
