@@ -10,7 +10,7 @@ use hotspare_bus::Unit;
 use hotspare_checks::dependencies;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_checks::units::does_nothing;
-use hotspare_config::is_own_unit;
+use hotspare_config::{Config, Group, is_own_unit};
 use hotspare_node::{node, slice};
 use hotspare_os::known_services::{HOST_PORTS, USER_DATA, is_host_service};
 use hotspare_protocol::footprint::{Accepted, Application, Part, Roots};
@@ -127,17 +127,79 @@ pub fn find(given: &[String], copies: bool, scope: &LocalScope) -> io::Result<Ap
         true => machine.copied_paths(&parts)?,
         false => Vec::new(),
     };
-    for timer in hotspare_bus::unit::list("*.timer")? {
-        let is_new = !own.contains(&timer.name) && !taken.contains(&timer.name);
-        if is_new && timer.active_state == "active" && !is_own_unit(&timer.name) {
-            let reason = machine.job_reason(&timer.name, &parts, &data, &copied)?;
-            units.extend(reason.map(|it| Part::new(&timer.name, Some(it))));
-        }
+    for timer in free_timers(&[own, taken].concat())? {
+        let reason = machine.job_reason(&timer, &parts, &data, &copied)?;
+        units.extend(reason.map(|it| Part::new(&timer, Some(it))));
     }
     Ok(Application {
         units,
         data: data.into_values().collect(),
     })
+}
+
+/// Lists the active timers that are neither hotspare's own nor `taken`.
+fn free_timers(taken: &[String]) -> io::Result<Vec<String>> {
+    let mut timers = hotspare_bus::unit::list("*.timer")?;
+    timers.retain(|it| {
+        it.active_state == "active" && !taken.contains(&it.name) && !is_own_unit(&it.name)
+    });
+    Ok(timers.into_iter().map(|it| it.name).collect())
+}
+
+/// Returns the timers in no group whose jobs change one of the `copied` paths of `group`, each with that path.
+pub fn timers_changing(
+    config: &Config,
+    group: &Group,
+    copied: &[String],
+    scope: &LocalScope,
+) -> io::Result<BTreeMap<String, String>> {
+    let mut taken = Vec::from_iter(config.groups.iter().flat_map(|it| it.units.clone()));
+    let loaded = LoadedUnits::query(&taken);
+    taken.extend(membership::expected(&loaded, &taken));
+    taken.extend(config.groups.iter().flat_map(|it| it.standby_units.clone()));
+    let mut found = BTreeMap::new();
+    for timer in free_timers(&taken)? {
+        let path = changed_path(&loaded, &timer, &group.units, copied, scope)?;
+        found.extend(path.map(|it| (timer, it)));
+    }
+    Ok(found)
+}
+
+/// Returns the paths that a `job` names.
+fn job_paths(job: &Unit, scope: &LocalScope) -> BTreeSet<PathBuf> {
+    let mut paths = hints::with_scripts(&hints::arguments(job), scope);
+    paths.extend(hints::writable(job));
+    paths
+}
+
+/// Returns a `copied` path of the `services` that the job of `timer` changes.
+fn changed_path(
+    loaded: &LoadedUnits,
+    timer: &str,
+    services: &[String],
+    copied: &[String],
+    scope: &LocalScope,
+) -> io::Result<Option<String>> {
+    let job = loaded.get(loaded.get(timer).get("Unit"));
+    let paths = job_paths(&job, scope);
+    // A packaged job does not name its files, but they are in a directory that only its package has.
+    let packages = versions::owners([job.get("FragmentPath")])?;
+    let services = Vec::from_iter(services.iter().map(|it| loaded.get(it)));
+    let files = services.iter().map(|it| it.get("FragmentPath"));
+    let is_foreign = packages.is_disjoint(&versions::owners(files)?) && !is_host_service(timer);
+    for path in copied {
+        let top = PathBuf::from_iter(Path::new(path).iter().take(3));
+        let name = top.file_name().unwrap_or_default().to_string_lossy();
+        let is_foreign = is_foreign && !choice::is_shared(&name);
+        let is_written = match packages.is_empty() {
+            true => paths.iter().any(|it| it.starts_with(path)),
+            false => is_foreign && versions::owners(top.to_str())? == packages,
+        };
+        if is_written {
+            return Ok(Some(path.clone()));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns `unit`, or the running services for which it merely stands, as Debian's postgresql.service does.
@@ -497,8 +559,7 @@ impl<'a> Machine<'a> {
         copied: &[String],
     ) -> io::Result<Option<String>> {
         let job = self.loaded.get(self.loaded.get(timer).get("Unit"));
-        let mut paths = hints::with_scripts(&hints::arguments(&job), self.scope);
-        paths.extend(hints::writable(&job));
+        let paths = job_paths(&job, self.scope);
         let uses = |directory: &Path| paths.iter().any(|it| it.starts_with(directory));
         let mounted = node::config().into_iter().flat_map(|it| it.groups);
         let mounted = mounted.filter(|it| parts.iter().any(|part| it.units.contains(&part.name)));
@@ -511,25 +572,8 @@ impl<'a> Machine<'a> {
             return Ok(Some(format!("its job runs as the user of {}", part.name)));
         }
 
-        // A packaged job does not name its files, but they are in a directory that only its package has.
-        let packages = versions::owners([job.get("FragmentPath")])?;
-        let files = parts.iter().map(|it| it.unit.get("FragmentPath"));
-        let is_foreign = packages.is_disjoint(&versions::owners(files)?) && !is_host_service(timer);
-        for path in copied.iter().map(Path::new) {
-            let top = PathBuf::from_iter(path.iter().take(3));
-            let name = top.file_name().unwrap_or_default().to_string_lossy();
-            let is_foreign = is_foreign && !choice::is_shared(&name);
-            let is_written = match packages.is_empty() {
-                true => uses(path),
-                false => is_foreign && versions::owners(top.to_str())? == packages,
-            };
-            if is_written {
-                return Ok(Some(format!(
-                    "its job changes {}, which is copied",
-                    path.display()
-                )));
-            }
-        }
-        Ok(None)
+        let names = Vec::from_iter(parts.iter().map(|it| it.name.clone()));
+        let path = changed_path(&self.loaded, timer, &names, copied, self.scope)?;
+        Ok(path.map(|it| format!("its job changes {it}, which is copied")))
     }
 }

@@ -156,6 +156,9 @@ fn run(
             let me = identity::this_node(config, None)?;
             json!(preview::gather(config, me, group, scope)?)
         }
+        FootprintAction::Timers { paths } => {
+            json!(application::timers_changing(config, group, &paths, scope)?)
+        }
         FootprintAction::Rehearsed { failure } => {
             save(group, "rehearsal", &failure).map(|()| Value::Null)?
         }

@@ -1,6 +1,6 @@
 //! Makes the files of the other candidates match those of one node, for the commands that have `--copy-from`.
 
-use hotspare_cluster::volume_config::add_sync_paths;
+use hotspare_cluster::volume_config::{add_sync_paths, add_units};
 use hotspare_config::Group;
 use hotspare_daemon::{say, say_error, shell_quote, strip_controls};
 use hotspare_footprint::copy::{self, ancestors};
@@ -85,6 +85,23 @@ impl FileCopy {
                 self.group = parse(&draft)?.group(&name).expect("it was edited").clone();
                 self.draft = Some(draft);
             }
+        }
+        Ok(())
+    }
+
+    /// Adds the timers to the draft whose jobs change the paths that the group lacked `before`. On a standby, they would
+    /// compete with the copy.
+    pub fn add_timers(&mut self, before: &Group) -> Result {
+        let mut paths = self.group.sync_paths.clone();
+        paths.retain(|it| !before.syncs(it));
+        let timers: BTreeMap<String, String> =
+            self.call(&self.source, FootprintAction::Timers { paths })?;
+        for (timer, path) in timers {
+            let line =
+                format!("{timer} will run only on the primary, because its job changes {path}.");
+            self.summary += &(strip_controls(&line) + "\n");
+            let draft = self.draft.as_deref().expect("only a draft is extended");
+            self.draft = Some(add_units(draft, &self.group.name, &[timer])?);
         }
         Ok(())
     }

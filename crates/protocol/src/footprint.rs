@@ -70,6 +70,10 @@ pub enum FootprintAction {
     Observe,
     /// Returns the [`Preview`] of a planned group. Read-only.
     Preview,
+    /// Returns the timers in no group whose jobs change these paths, each with the path. Read-only.
+    Timers {
+        paths: Vec<String>,
+    },
     /// Records why the last rehearsal on this node has failed, or clears that.
     Rehearsed {
         failure: Option<String>,
@@ -161,6 +165,9 @@ pub struct Preview {
     /// What a standby should copy from this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sync_paths: Vec<String>,
+    /// The cause of each new check that fails, by its target.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_checks: BTreeMap<String, String>,
 }
 
 /// The units of an application in start order, and its unreplicated directories.

@@ -1,4 +1,4 @@
-//! `hotspare drift --copy-from NODE --follow`: adds `sync-path` lines, and copies their files.
+//! `hotspare drift --copy-from NODE --follow`: adds `sync-path` lines and the timers that change them, and copies their files.
 
 use crate::file_copy::{FileCopy, check_start};
 use hotspare_cluster::procedure::{Cluster, SshCluster};
@@ -26,6 +26,7 @@ pub fn run(groups: &[&Group], source: &str, args: &Drift) -> Result<Exit> {
     copy.draft = Some(base.clone());
     copy.choose_paths(&named)?;
     let tree = copy.add_synced_files(&group.candidates)?;
+    copy.add_timers(group)?;
     ensure_no_problems(&copy.problems)?;
     if let Some(path) = named.iter().find(|it| !tree.entries.contains_key(*it)) {
         refuse!("{path} does not exist on {source}");
