@@ -5,6 +5,7 @@ use super::encoding::unbundle;
 use super::local::{LocalFiles, change_time};
 use super::{copy_command, with_fix};
 use crate::group::summarise;
+use hotspare_config::sync_paths::{belongs_to_machine, controls_logins};
 use hotspare_daemon::{say_error, shell_quote, strip_controls};
 use hotspare_footprint::copy::fallback::WorkingSet;
 use hotspare_footprint::copy::merge::{Index, Merge, Paths, Standby};
@@ -175,25 +176,17 @@ impl Rejection {
         });
 
         let paths = Paths::from_iter(steps.iter().map(|step| step.path.clone()));
-        let missing = named.iter().find(|path| !Path::new(path).exists());
-        let fix = match missing.map(|path| (Path::new(path), shell_quote(path))) {
-            Some((path, _)) if places::is_transient(path) || path.starts_with("/var/log") => {
-                let directory = path.with_file_name("");
-                format!(
-                    "run on {}: mkdir -p {}",
-                    files.me,
-                    shell_quote(directory.to_string_lossy())
-                )
-            }
-            Some((_, quoted)) => {
-                let command = copy_command(group, primary, &Paths::new());
-                format!("if that is a new file, run: {command} --follow {quoted}")
-            }
-            None => {
-                let command = copy_command(group, &files.me, &paths);
-                format!("correct it, or run: {command}")
-            }
-        };
+        let fix = missing_file_fix(
+            &named,
+            &files.me,
+            &copy_command(group, primary, &Paths::new()),
+        )
+        .unwrap_or_else(|| {
+            format!(
+                "correct it, or run: {}",
+                copy_command(group, &files.me, &paths)
+            )
+        });
         let paths = summarise(&paths).unwrap_or_default();
         let problem = format!("has undone {primary}'s change of {paths}: {cause}");
         say_error!("{}: {}", group.name, strip_controls(&problem));
@@ -217,6 +210,25 @@ impl Rejection {
                 .iter()
                 .all(|(path, state)| state_of(path) == *state)
     }
+}
+
+/// Says how node `me` gets the first of the `named` files that is missing, given the `command` that copies files.
+fn missing_file_fix(named: &[&str], me: &str, command: &str) -> Option<String> {
+    let mut missing = named.iter().filter(|it| !Path::new(it).exists());
+    missing.find_map(|path| {
+        if places::is_transient(Path::new(path)) || path.starts_with("/var/log") {
+            let directory = Path::new(path).with_file_name("");
+            let directory = shell_quote(directory.to_string_lossy());
+            return Some(format!("run on {me}: mkdir -p {directory}"));
+        }
+        let can_follow = !belongs_to_machine(path) && !controls_logins(path);
+        can_follow.then(|| {
+            format!(
+                "if that is a new file, run: {command} --follow {}",
+                shell_quote(path)
+            )
+        })
+    })
 }
 
 /// Describes the differences that no change resolves, each with the command that does.
@@ -301,4 +313,25 @@ fn explain(
         problems.push(format!("cannot take {paths} from {name}{rest}: {cause}"));
     }
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_file_that_can_be_copied_is_advised_to_follow() {
+        let named = [
+            "/var/lib/hotspare-footprint/none.change",
+            "/usr/lib/none.so",
+            "/etc/none/key",
+        ];
+        let fix = |named| missing_file_fix(named, "beta", "copy");
+        assert_eq!(fix(&named[..2]), None);
+        assert!(
+            fix(&named)
+                .unwrap()
+                .ends_with("copy --follow /etc/none/key")
+        );
+    }
 }
