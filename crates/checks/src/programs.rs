@@ -2,8 +2,9 @@
 
 use crate::Finding;
 use hotspare_bus::Unit;
-use hotspare_config::{Config, FenceKind, Group, ProbeKind};
-use hotspare_os::{files, paths, process};
+use hotspare_config::{Config, FenceKind, Group, Probe, ProbeKind};
+use hotspare_os::{files, paths, prelude::*, process};
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -69,6 +70,46 @@ pub fn broken_checks(config: &Config) -> Vec<Finding> {
         }
     }
     found
+}
+
+/// Tries those of the `probes` of `group` that it did not have `before`. Returns the cause of each that keeps failing,
+/// by its target.
+pub fn try_new_checks<'a>(
+    before: Option<&Group>,
+    group: &Group,
+    probes: impl Iterator<Item = &'a Probe>,
+) -> BTreeMap<String, String> {
+    let known = || {
+        before
+            .iter()
+            .flat_map(|it| it.checks.iter().chain(&it.uplinks))
+    };
+    let failure = |probe: &Probe| {
+        let (kind, target) = probe.kind.words();
+        // A copied file reaches the standbys only after the change.
+        if !hotspare_os::is_root() || group.syncs(&target[0]) {
+            return None;
+        }
+        let timeout = format!("--timeout={}ms", probe.timeout.as_millis());
+        let mut cause = String::new();
+        for _ in 0..probe.fall.min(3) {
+            let mut trial = cmd!("hotspare-probe", "--once", &timeout, kind);
+            let output = trial
+                .args(&target)
+                .capture()
+                .ok()
+                .filter(|it| !it.status.success())?;
+            let text = process::text(&output.stderr);
+            cause = text
+                .lines()
+                .last()?
+                .trim_start_matches("hotspare-probe: ")
+                .into();
+        }
+        Some((target.join(" "), cause))
+    };
+    let new = probes.filter(|new| known().all(|it| it.kind != new.kind));
+    new.filter_map(failure).collect()
 }
 
 fn missing_unit(words: &[String]) -> Option<&'static str> {

@@ -3,10 +3,11 @@
 use hotspare_address::announce::is_answered;
 use hotspare_address::{interface_index, kernel_name};
 use hotspare_checks::Finding;
+use hotspare_checks::programs::try_new_checks;
 use hotspare_checks::start::check_drivers;
 use hotspare_config::ProbeKind;
 use hotspare_config::parts::other_state_directory;
-use hotspare_config::{Address, BindMount, Config, Group, Mount, Probe, Volume};
+use hotspare_config::{Address, BindMount, Config, Group, Mount, Volume};
 use hotspare_core::eligibility::EligibilityImpact;
 use hotspare_daemon::{cgroup, identity, renumbering};
 use hotspare_ipc::activation::Rejection;
@@ -170,27 +171,17 @@ fn missing_programs(change: &Change) -> Vec<String> {
 /// Tries each new uplink, and each new check that would make this node ineligible.
 fn failing_checks(change: &Change) -> Vec<String> {
     let Change { before, after, .. } = *change;
-    // A check may test a standby unit that the same edit adds. A copied file arrives later too.
+    // A check may test a standby unit that the same edit adds.
     let can_pass = before.standby_units == after.standby_units;
     let checks = after.checks.iter();
     let checks = checks.filter(|it| can_pass && it.effect == EligibilityImpact::Ineligible);
-    let known = before.checks.iter().chain(&before.uplinks);
-    let is_new = |new: &&Probe| known.clone().all(|it| it.kind != new.kind);
-    let problem = |probe: &Probe| {
-        let (kind, target) = probe.kind.words();
-        let timeout = format!("--timeout={}ms", probe.timeout.as_millis());
-        let fails = |_| {
-            let mut trial = cmd!("hotspare-probe", "--once", &timeout, kind);
-            trial.args(&target).run().is_err()
-        };
-        let is_testable = hotspare_os::is_root() && !after.syncs(&target[0]);
-        (is_testable && (0..probe.fall.min(3)).all(fails)).then(|| {
-            let target = &target[0];
-            format!("the new check {kind} {target} fails, so this node could not take over; correct it, or make it pass first")
-        })
+    let failures = try_new_checks(Some(before), after, checks.chain(&after.uplinks));
+    let describe = |(target, cause)| {
+        format!(
+            "the new check {target} fails ({cause}), so this node could not take over; correct it, or make it pass first"
+        )
     };
-    let new = checks.chain(&after.uplinks).filter(is_new);
-    new.filter_map(problem).collect()
+    failures.into_iter().map(describe).collect()
 }
 
 fn missing_interfaces(change: &Change) -> Vec<String> {

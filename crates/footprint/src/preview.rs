@@ -4,6 +4,7 @@ use super::files::{Survey, add_roots};
 use super::hints::{self, Hints};
 use super::learned::{search_data, written_directories};
 use super::{activity, choice, load, places};
+use hotspare_checks::programs::try_new_checks;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
 use hotspare_node::{slice, units};
@@ -33,6 +34,17 @@ pub fn gather(
     if !group.candidates.contains(&me.name) {
         return Ok(preview);
     }
+
+    let active = hotspare_node::active::last_applied();
+    let before = active.as_ref().and_then(|it| it.group(&group.name));
+    // One uplink that passes is enough.
+    preview.failing_checks = try_new_checks(before, group, group.uplinks.iter());
+    if preview.failing_checks.len() < group.uplinks.len() {
+        preview.failing_checks.clear();
+    }
+    preview
+        .failing_checks
+        .extend(try_new_checks(before, group, group.checks.iter()));
 
     let loaded = LoadedUnits::query(&group.units);
     let mut members = [

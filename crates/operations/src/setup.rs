@@ -180,7 +180,7 @@ fn create(
     let groups = options.groups_in(&config).filter(|group| !group.is_lock());
     let findings: Vec<_> = groups
         .map(|group| Findings::gather(&draft, group, &all, migration.as_ref(), options))
-        .collect();
+        .collect::<Result<_>>()?;
     let unreplicated = findings.iter().flat_map(Findings::unreplicated);
     options.leftovers.ensure_none(args, unreplicated)?;
     let mut warnings = Vec::from_iter(findings.iter().map(Findings::summary));

@@ -1,6 +1,7 @@
 //! The warnings in the plan of `setup`. Confirming the plan accepts the differences that they name.
 
 use super::{FactsByNode, SetupOptions};
+use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::migration::Migration;
 use hotspare_config::Group;
 use hotspare_daemon::{shell_quote, strip_controls};
@@ -31,7 +32,7 @@ impl<'a> Findings<'a> {
         all: &FactsByNode,
         migration: Option<&Migration>,
         options: &SetupOptions,
-    ) -> Findings<'a> {
+    ) -> Result<Findings<'a>> {
         let preparation = &options.preparation;
         let mut findings = Findings {
             draft,
@@ -55,6 +56,7 @@ impl<'a> Findings<'a> {
             );
         }
 
+        ensure_no_problems(&useless_checks(group, &previews, &preparation.scripts))?;
         findings.data = previews.values().flat_map(|it| it.data.clone()).collect();
         let writable = previews.values().flat_map(|it| it.writable.clone());
         findings.add_directories(writable.collect(), &options.args.exclude);
@@ -98,7 +100,7 @@ impl<'a> Findings<'a> {
             let why = all.get(node)?.suspension_obstacle.as_ref()?;
             Some(format!("on {node}, {why}"))
         });
-        findings
+        Ok(findings)
     }
 
     pub fn summary(&self) -> String {
@@ -233,6 +235,27 @@ impl<'a> Findings<'a> {
     }
 }
 
+/// Describes the checks that fail on every candidate. No node has the `scripts` of an adoption yet.
+fn useless_checks(
+    group: &Group,
+    previews: &BTreeMap<&str, Preview>,
+    scripts: &[String],
+) -> Vec<String> {
+    let failing = |node: &String| previews.get(node.as_str()).map(|it| &it.failing_checks);
+    let mut found = failing(&group.candidates[0]).cloned().unwrap_or_default();
+    found.retain(|target, _| {
+        let fails = |node| failing(node).is_some_and(|it| it.contains_key(target));
+        group.candidates.iter().all(fails) && !scripts.iter().any(|it| target.ends_with(it))
+    });
+    let describe = |(target, cause): (String, String)| {
+        let cause = strip_controls(&cause);
+        format!(
+            "the check {target:?} fails on every candidate: {cause}; make it pass first, or give a slow one more time, as in --check 'PROGRAM timeout=5s'"
+        )
+    };
+    found.into_iter().map(describe).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -282,6 +305,29 @@ mod tests {
                 ]
             );
             assert_eq!(findings.accepted.files.len(), 2);
+        });
+    }
+
+    #[test]
+    fn only_a_check_that_fails_on_every_candidate_is_refused() {
+        with_findings(|findings| {
+            let failing = |targets: &[&str]| Preview {
+                failing_checks: targets
+                    .iter()
+                    .map(|it| (it.to_string(), "timed out".into()))
+                    .collect(),
+                ..Preview::default()
+            };
+            let alpha = failing(&["/slow", "/one", "/etc/new.sh"]);
+            let previews = [
+                ("alpha", alpha),
+                ("beta", failing(&["/slow", "/etc/new.sh"])),
+            ];
+            let found = useless_checks(findings.group, &previews.into(), &["new.sh".into()]);
+            assert!(
+                matches!(&found[..], [it] if it.contains("/slow")),
+                "{found:?}"
+            );
         });
     }
 }

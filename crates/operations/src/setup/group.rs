@@ -182,8 +182,9 @@ pub fn add(
 
     let planned = parse(&draft)?;
     let group = planned.group(name).expect("it was added");
-    let findings =
-        (!is_unchanged).then(|| Findings::gather(&draft, group, all, migration.as_ref(), options));
+    let findings = (!is_unchanged)
+        .then(|| Findings::gather(&draft, group, all, migration.as_ref(), options))
+        .transpose()?;
     let unreplicated = findings.iter().flat_map(Findings::unreplicated);
     options.leftovers.ensure_none(&options.args, unreplicated)?;
     summary += &plan.summary;
