@@ -94,6 +94,7 @@ pub struct VirtualRoute {
 /// A tracked script, interface, process or file, as a command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Tracker {
+    /// Its kind and name, such as `script haproxy`.
     pub name: String,
     pub command: Vec<String>,
     /// The command, with the content of its scripts.
@@ -103,6 +104,9 @@ pub struct Tracker {
     pub timeout: f64,
     pub rise: f64,
     pub fall: f64,
+    /// keepalived sees it fail now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_failing: bool,
 }
 
 impl Tracker {
@@ -116,6 +120,7 @@ impl Tracker {
             timeout: 1.0,
             rise: 1.0,
             fall: 1.0,
+            is_failing: false,
         }
     }
 }

@@ -32,7 +32,7 @@ impl<'a> Block<'a> {
     }
 
     fn number(self, prefix: &'a str) -> f64 {
-        let word = self.value(prefix).split(' ').next();
+        let word = self.value(prefix).split([' ', 's']).next(); // "3 sec" or "0.5s"
         word.and_then(|it| it.parse().ok()).unwrap_or_default()
     }
 
@@ -99,8 +99,9 @@ fn add_hooks(
     owner: Block,
     arguments: [&str; 2],
     instance: &mut Instance,
-    notes: &mut Vec<String>,
+    found: &mut Keepalived,
 ) {
+    let notes = &mut found.notes;
     let priority = instance.priority.to_string();
     for (state, list) in [
         ("Master", &mut instance.on_master),
@@ -121,94 +122,100 @@ fn add_hooks(
         notes.push("the notify script will get BACKUP where it got FAULT or STOP".into());
     }
 
-    let shell = |script: &str, words: &[&str]| {
-        Vec::from_iter(
-            ["/bin/sh", "-c", script]
-                .iter()
-                .chain(words)
-                .map(|it| it.to_string()),
-        )
-    };
-    for kind in [
-        "Tracked scripts",
-        "Tracked interfaces",
-        "Tracked processes",
-        "Tracked files",
-    ] {
-        for item in owner.items(kind) {
-            let name = item.split([' ', ',']).next().unwrap_or_default();
-            let mut tracker = Tracker::new(name, carrier_check(name));
-            tracker.weight = after(item, "weight")
-                .and_then(|it| it.parse().ok())
-                .unwrap_or(0);
-            if let Some(script) = dump
-                .named("VRRP Script = ", name)
-                .filter(|_| kind.ends_with("scripts"))
-            {
-                tracker.command = command(
-                    script.value("Command = "),
-                    script.value("Script uid:gid = "),
-                );
-                tracker.interval = script.number("Interval = ");
-                tracker.timeout = Some(script.number("Timeout = "))
-                    .filter(|it| *it > 0.0)
-                    .unwrap_or(tracker.interval);
-                (tracker.rise, tracker.fall) = (script.number("Rise = "), script.number("Fall = "));
-            } else if let Some(process) = dump
-                .named("VRRP Track process = ", name)
-                .filter(|_| kind.ends_with("processes"))
-            {
-                let option = if process.value("Full command = ") == "true" {
-                    "-f"
-                } else {
-                    "-x"
-                };
-                let (program, count) = (
-                    process.value("Process = "),
-                    process.value("Min processes = "),
-                );
-                let pattern = if option == "-f" {
-                    format!("^{program}( |$)")
-                } else {
-                    program.into()
-                };
-                tracker.command = shell(
-                    r#"test "$(pgrep -c $0 "$1")" -ge $2"#,
-                    &[option, &pattern, count],
-                );
-                tracker.fall += process
-                    .value("Terminate delay = ")
-                    .trim_end_matches('s')
-                    .parse()
-                    .map_or(0.0, f64::ceil);
-            } else if let Some(file) = dump
-                .named("Track file = ", name)
-                .filter(|_| kind.ends_with("files"))
-            {
-                let test = if tracker.weight > 0 { "-ge" } else { "-eq" };
-                tracker.command = shell(
-                    r#"value=$(cat "$0" 2>/dev/null); test "${value:-0}" $1 0"#,
-                    &[file.value("File = "), test],
-                );
-                // The value is a factor of the weight, so it can outweigh any priority.
-                tracker.weight = -255 * tracker.weight.signum().abs();
-                notes.push(format!(
-                    "the value in the tracked file {name} becomes a check that passes or fails"
-                ));
+    for (heading, list) in owner.all("Tracked ") {
+        for item in list.0[1..].iter().map(|it| it.trim()) {
+            match tracker(dump, heading, item, notes) {
+                Some(tracker) => instance.trackers.push(tracker),
+                None => found.obstacles.push(format!(
+                    "the tracked item \"{item}\" has no equivalent; track a script instead, and reload keepalived"
+                )),
             }
-            if item.ends_with(" reverse") {
-                tracker.command = [shell(r#"! "$0" "$@""#, &[]), tracker.command].concat();
-            }
-            instance.trackers.push(tracker);
         }
     }
 }
 
+/// Translates an `item` such as `app weight 0 reverse`, from the list with this `heading`.
+fn tracker(dump: Block, heading: &str, item: &str, notes: &mut Vec<String>) -> Option<Tracker> {
+    let name = item.split([' ', ',']).next()?;
+    let mut kinds = ["script", "process", "file", "interface"].into_iter();
+    let kind = kinds.find(|it| heading.starts_with(it))?;
+    let mut tracker = Tracker::new(&format!("{kind} {name}"), carrier_check(name));
+    tracker.weight = after(item, "weight")?.parse().ok()?;
+    let mut state = "";
+    match kind {
+        "script" => {
+            let script = dump.named("VRRP Script = ", name)?;
+            tracker.command = command(
+                script.value("Command = "),
+                script.value("Script uid:gid = "),
+            );
+            tracker.interval = script.number("Interval = ");
+            tracker.timeout = Some(script.number("Timeout = "))
+                .filter(|it| *it > 0.0)
+                .unwrap_or(tracker.interval);
+            (tracker.rise, tracker.fall) = (script.number("Rise = "), script.number("Fall = "));
+            state = script.value("Status = ");
+        }
+        "process" => {
+            let process = dump.named("VRRP Track process = ", name)?;
+            tracker.command = process_check(process);
+            tracker.rise += process.number("Fork delay = ").ceil();
+            tracker.fall += process.number("Terminate delay = ").ceil();
+            state = process.value("Have quorum = ");
+        }
+        "file" => {
+            let path = dump.named("Track file = ", name)?.value("File = ");
+            let test = if tracker.weight > 0 { "-ge" } else { "-eq" };
+            let script = r#"value=$(cat "$0" 2>/dev/null); test "${value:-0}" $1 0"#;
+            tracker.command = shell(script, &[path, test]);
+            // The value is a factor of the weight, so it can outweigh any priority.
+            tracker.weight = -255 * tracker.weight.signum().abs();
+            notes.push(format!(
+                "the value in the tracked file {name} becomes a check that passes or fails"
+            ));
+        }
+        _ => {}
+    }
+    tracker.is_failing = matches!(state, "BAD" | "false");
+    if item.ends_with(" reverse") {
+        tracker.command = [shell(r#"! "$0" "$@""#, &[]), tracker.command].concat();
+        tracker.is_failing = matches!(state, "GOOD" | "true");
+    }
+    Some(tracker)
+}
+
+fn shell(script: &str, words: &[&str]) -> Vec<String> {
+    let all = ["/bin/sh", "-c", script]
+        .into_iter()
+        .chain(words.iter().copied());
+    all.map(String::from).collect()
+}
+
+/// Returns a command that counts the processes which match a `vrrp_track_process`.
+fn process_check(process: Block) -> Vec<String> {
+    let line = [process.value("Process = "), process.value("Parameters = ")].join(" ");
+    let mut pattern = String::new();
+    for letter in line.trim_end().chars() {
+        pattern.extend(r"\.[(){|*+?^$".contains(letter).then_some('\\'));
+        pattern.push(letter);
+    }
+    let (option, pattern) = match process.all("Param match").next() {
+        _ if process.value("Full command = ") != "true" => ("-x", pattern),
+        Some(("", _)) => ("-fx", pattern),
+        Some((" = partial", _)) => ("-f", format!("^{pattern}")),
+        _ => ("-f", format!("^{pattern}( |$)")),
+    };
+    let (min, max) = (
+        process.value("Min processes = "),
+        process.value("Max processes = "),
+    );
+    let mut script = format!(r#"n=$(pgrep -c $0 "$1"); test $n -ge {min}"#);
+    script.extend((!max.is_empty()).then(|| format!(" -a $n -le {max}")));
+    shell(&script, &[option, &pattern])
+}
+
 fn carrier_check(interface: &str) -> Vec<String> {
-    let script = r#"ip link show dev "$0" | grep -q LOWER_UP"#;
-    ["/bin/sh", "-c", script, interface]
-        .map(String::from)
-        .into()
+    shell(r#"ip link show dev "$0" | grep -q LOWER_UP"#, &[interface])
 }
 
 /// Parses a route such as `prepend 10.0.0.0/8 via inet 192.0.2.1 dev eth0 proto 18`, unless it has other settings.
@@ -284,23 +291,11 @@ fn instance(dump: Block, name: &str, block: Block, found: &mut Keepalived) -> In
         }
     }
 
-    add_hooks(
-        dump,
-        block,
-        ["INSTANCE", name],
-        &mut instance,
-        &mut found.notes,
-    );
+    add_hooks(dump, block, ["INSTANCE", name], &mut instance, found);
     if let Some(name) = instance.sync_group.clone()
         && let Some(group) = dump.named("VRRP Sync Group = ", &name)
     {
-        add_hooks(
-            dump,
-            group,
-            ["GROUP", &name],
-            &mut instance,
-            &mut found.notes,
-        );
+        add_hooks(dump, group, ["GROUP", &name], &mut instance, found);
     }
     // keepalived also tracks the interface of its advertisements.
     let own = without_parent(block.value("Interface = "));
@@ -310,9 +305,10 @@ fn instance(dump: Block, name: &str, block: Block, found: &mut Keepalived) -> In
             .iter()
             .any(|it| it.contains("interface tracking disabled"))
     {
-        instance
-            .trackers
-            .push(Tracker::new(own, carrier_check(own)));
+        instance.trackers.push(Tracker::new(
+            &format!("interface {own}"),
+            carrier_check(own),
+        ));
     }
     // hotspare does that for the interfaces of the addresses.
     let Instance {
@@ -434,5 +430,80 @@ mod tests {
             "/usr/bin/setpriv|--reuid|5|--regid|6|--clear-groups|/bin/a|b c"
         );
         assert!(found.notes[0].starts_with("notify_fault"));
+    }
+
+    /// Parses a dump in which the sync group tracks the process `app`, which has these `settings`.
+    fn with_process(settings: &str) -> Keepalived {
+        let list = "   Tracked process :\n     app, weight 0\n   Generic state";
+        let dump = DUMP.replace("   Generic state", list);
+        parse(&format!(
+            "{dump} VRRP Track process = app\n   Min processes = 1\n{settings}"
+        ))
+    }
+
+    #[test]
+    fn a_sync_group_tracks_a_process_with_its_parameters() {
+        let time = format!("60.{}", std::process::id());
+        let mut child = std::process::Command::new("sleep")
+            .args([&time, "1"])
+            .spawn()
+            .unwrap();
+        let cases = [
+            (format!("{time} 1\n   Param match"), true),
+            (format!("{time} 2\n   Param match"), false),
+            (format!("{time}\n   Param match"), false),
+            (format!("{time}\n   Param match = initial"), true),
+            ("60.\n   Param match = initial".into(), false),
+            ("60.\n   Param match = partial".into(), true),
+            ("6..\n   Param match = partial".into(), false),
+            (
+                format!("{time} 1\n   Param match\n   Max processes = 0"),
+                false,
+            ),
+        ];
+        let passes = |(rest, _): &(String, bool)| {
+            let found = with_process(&format!(
+                "   Process = sleep\n   Full command = true\n   Parameters = {rest}\n"
+            ));
+            let mut trackers = found.instances[0].trackers.iter();
+            let words = &trackers.find(|it| it.name.ends_with("app"))?.command;
+            let status = std::process::Command::new(&words[0])
+                .args(&words[1..])
+                .status();
+            Some(status.ok()?.success())
+        };
+        let results = cases.each_ref().map(passes);
+        child.kill().and_then(|()| child.wait()).unwrap();
+        assert_eq!(results, cases.map(|(_, expected)| Some(expected)));
+    }
+
+    #[test]
+    fn a_tracker_that_is_not_understood_is_an_obstacle() {
+        for (known, unknown) in [
+            ("Tracked scripts", "Tracked BFDs"),
+            ("Script = slow", "Script = other"),
+        ] {
+            let found = parse(&DUMP.replace(known, unknown));
+            assert!(
+                found.obstacles.iter().any(|it| it.contains("slow")),
+                "{unknown}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_tracker_has_its_kind_state_and_delays() {
+        let found = with_process(
+            "   Have quorum = false\n   Fork delay = 1.500000s\n   Terminate delay = 3.000000s\n",
+        );
+        let app = &found.instances[0].trackers[1];
+        assert_eq!(
+            (&*app.name, app.is_failing, app.rise, app.fall),
+            ("process app", true, 3.0, 4.0)
+        );
+        for (status, is_failing) in [("GOOD", true), ("BAD", false), ("INIT", false)] {
+            let reversed = parse(&format!("{DUMP}   Status = {status}\n"));
+            assert_eq!(reversed.instances[0].trackers[0].is_failing, is_failing);
+        }
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 /// The dump has what these set. A trailing `*` matches any rest.
 const CARRIED: &str = "accept advert_int delay dont_track_primary fall file fork_delay full_command init_fail init_file \
-    interface interval no_accept nopreempt notify notify_backup notify_fault notify_master notify_stop preempt \
-    preempt_delay priority process quorum rise script script_user state sync_group_tracking_weight terminate_delay timeout \
+    interface interval no_accept nopreempt notify notify_backup notify_fault notify_master notify_stop param_match preempt \
+    preempt_delay priority process quorum quorum_max rise script script_user state sync_group_tracking_weight terminate_delay timeout \
     user vrrp_instance vrrp_script vrrp_strict vrrp_sync_group vrrp_track_file vrrp_track_process weight";
 /// These tune VRRP or the daemon itself, or only take effect through another keyword.
 const IRRELEVANT: &str = "auth_* authentication check_unicast_src checker_* debug dynamic_interfaces \
@@ -132,7 +132,7 @@ pub fn review(text: &str, found: &mut Keepalived) {
             ));
         } else if word == "vrrp_script"
             && !name.contains('$')
-            && !trackers.any(|it| it.name == name)
+            && !trackers.any(|it| it.name == format!("script {name}"))
         {
             found.notes.push(format!("the script {name} is not carried over, because keepalived does not use it (it is missing, insecure or not tracked)"));
         } else if word.starts_with("smtp_alert") {

@@ -187,7 +187,7 @@ impl<'a> Set<'a> {
             false => Some(0),
         };
         self.note_differences(candidates, &mut result);
-        self.add_checks(name, lead, given, &mut result);
+        self.add_checks(name, first, lead, given, &mut result);
         self.add_scripts(name, given, &mut result);
         if !result.units.is_empty() && !given.has_address_order {
             result.lines.push("address-order \"first\"".into());
@@ -221,7 +221,7 @@ impl<'a> Set<'a> {
             for own in trackers(node) {
                 if trackers(first).any(|it| it.name == own.name && timing(it) != timing(own)) {
                     result.notes.push(format!(
-                        "{node} has another timing or weight for the check {}; all nodes get those in the plan",
+                        "{node} has another timing or weight for the tracked {}; all nodes get those in the plan",
                         own.name
                     ));
                 }
@@ -230,7 +230,14 @@ impl<'a> Set<'a> {
     }
 
     /// Adds the tracked scripts and interfaces. A weight moves the address only if it exceeds the holder's `lead`.
-    fn add_checks(&self, group: &str, lead: Option<i32>, given: &Given, result: &mut Translation) {
+    fn add_checks(
+        &self,
+        group: &str,
+        holder: &str,
+        lead: Option<i32>,
+        given: &Given,
+        result: &mut Translation,
+    ) {
         let mut seen = BTreeSet::new();
         let trackers = |node: &str| self.0[node].iter().flat_map(|it| &it.trackers);
         for tracker in self
@@ -258,20 +265,29 @@ impl<'a> Set<'a> {
             };
             if let Some(problem) = script_problem(given.units, &tracker.text) {
                 if given.has_checks {
-                    result.notes.push(format!("the script {name} is not carried over, because --check or --unit replaces it"));
+                    result.notes.push(format!("the tracked {name} is not carried over, because --check or --unit replaces it"));
                 } else {
                     result.problems.push(format!(
-                        "the script {name} {problem}, and give it the weight 0. Or replace it with --check UNIT"
+                        "the tracked {name} {problem}, and give it the weight 0. Or replace it with --check UNIT"
                     ));
                 }
                 continue;
+            }
+            let has_scripts = self.instances().any(|it| !it.on_master.is_empty());
+            let fails = |node: &&&str| trackers(node).any(|it| it.name == *name && it.is_failing);
+            let mut standbys = self.0.keys().filter(|it| has_scripts && **it != holder);
+            if let Some(node) = standbys.find(fails) {
+                result.problems.push(format!(
+                    "the tracked {name} fails on {node}, so the cluster would stay degraded. If a notify script starts \
+                     that service only on the master, stop tracking it and reload keepalived. Otherwise make it pass first"
+                ));
             }
             let effect = match weight {
                 0 => "",
                 _ if lead.is_some_and(|lead| weight.abs() > lead) => " effect=\"last-resort\"",
                 _ => {
                     result.notes.push(format!(
-                        "the check {name} will only warn, because its weight alone does not move the address. For a failover, \
+                        "the tracked {name} will only warn, because its weight alone does not move the address. For a failover, \
                          change its `effect` to \"last-resort\""
                     ));
                     " effect=\"warning\""
@@ -448,7 +464,7 @@ mod tests {
         let notes = translate(vec![instance(9, 110, -20)], vec![beta])
             .remove(0)
             .notes;
-        assert!(notes[0].contains("route to 203.0.113.0/24") && notes[1].contains("check up"));
+        assert!(notes[0].contains("route to 203.0.113.0/24") && notes[1].contains("tracked up"));
 
         let alone = translate(vec![instance(9, 110, -20)], Vec::new()).remove(0);
         assert!(alone.notes[0].contains("does not run vi9 on beta"));
@@ -495,5 +511,21 @@ mod tests {
             ),
             "{master}"
         );
+    }
+
+    #[test]
+    fn a_tracked_service_that_only_the_master_runs_is_refused() {
+        for (has_script, fails_on, is_refused) in
+            [(true, 1, true), (true, 0, false), (false, 1, false)]
+        {
+            let mut both = [110, 100].map(|it| Instance {
+                on_master: Vec::from_iter(has_script.then(|| vec!["/bin/start".into()])),
+                ..instance(9, it, -20)
+            });
+            both[fails_on].trackers[0].is_failing = true;
+            let [alpha, beta] = both;
+            let problems = translate(vec![alpha], vec![beta]).remove(0).problems;
+            assert_eq!(problems.concat().contains("up fails on beta"), is_refused);
+        }
     }
 }
