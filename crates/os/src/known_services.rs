@@ -75,6 +75,13 @@ pub const DATABASES: [&str; 14] = [
     "postgresql",
     "postmaster",
 ];
+
+/// Checks whether the unit `name`, without its instance and suffix, is that of a database or a key-value store.
+#[must_use]
+pub fn is_data_store(name: &str) -> bool {
+    DATABASES.contains(&name) || SERIES.iter().any(|it| name.starts_with(it))
+}
+
 /// The ports of services of which every machine has its own: SSH, a mail relay, a resolver, a logger and a cache.
 pub const HOST_PORTS: [u16; 6] = [22, 25, 53, 514, 6379, 11211];
 /// How the names of such services begin.

@@ -7,6 +7,7 @@ use hotspare_cluster::{preflight_error, volume_config};
 use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
 use hotspare_core::timetable::Timetable;
 use hotspare_node::edit::parse;
+use hotspare_os::known_services::is_data_store;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Facts, NodeRequest};
 use hotspare_ui::args::Setup;
@@ -247,13 +248,11 @@ impl SetupOptions {
         has_units && !self.args.witnesses.contains(name) && !facts.standalone
     }
 
+    /// Returns the cluster's name, which by default is that of the application rather than of its database.
     pub fn cluster(&self) -> &str {
-        let of_unit = self
-            .args
-            .database
-            .as_ref()
-            .or(self.args.units.first())
-            .and_then(|unit| unit.split(['.', '@']).next());
+        let units = self.args.database.iter().chain(&self.args.units);
+        let names = units.filter_map(|unit| unit.split(['.', '@']).next());
+        let of_unit = names.min_by_key(|name| is_data_store(name));
         self.args.name.as_deref().or(of_unit).unwrap_or("hotspare")
     }
 }
@@ -269,4 +268,28 @@ fn parse_budget(text: &str) -> Result<Duration> {
                 help = "Use a duration from 550ms to 66s, such as 5s."
             )
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_named_after_the_application() {
+        use clap::{Args, FromArgMatches};
+        for (options, name) in [
+            ("--unit mariadb --unit apache2 --unit cron", "apache2"),
+            (
+                "--unit postgresql@17-main --unit redis-server --unit shop",
+                "shop",
+            ),
+            ("--unit mariadb", "mariadb"),
+            ("--unit shop --name own", "own"),
+        ] {
+            let words = format!("setup a b c {options}");
+            let parser = Setup::augment_args(clap::Command::new("setup"));
+            let args = Setup::from_arg_matches(&parser.get_matches_from(words.split(' ')));
+            assert_eq!(SetupOptions::new(args.unwrap()).unwrap().cluster(), name);
+        }
+    }
 }
