@@ -669,4 +669,20 @@ mod tests {
             ["disk-3f9a1c2e"]
         );
     }
+
+    #[test]
+    fn a_new_node_does_not_print_the_whole_configuration() {
+        let node = |name: &str, active: &str| {
+            let state = ConfigState {
+                active: active.into(),
+                edit: None,
+                revisions: Vec::new(),
+            };
+            (name.to_owned(), state)
+        };
+        assert_eq!(
+            render_changes(&[&node("alpha", "a\nb\n"), &node("new", "")], "a\nc\n"),
+            "alpha:\n- b\n+ c\nnew:\n  receives the configuration\n"
+        );
+    }
 }
