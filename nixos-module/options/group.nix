@@ -26,7 +26,7 @@ let
 
   attach.options = {
     command = required (types.nonEmptyListOf types.str) "Command that directs the clients, or `$HOTSPARE_ADDRESS`, to this node. It must be idempotent.";
-    interval = defaultsTo "5s" duration "Interval at which the command is repeated after a success.";
+    interval = defaultsTo "30s" duration "Interval at which the command is repeated after a success.";
     timeout = defaultsTo "30s" duration "Timeout for one run of the command.";
   };
 

@@ -48,8 +48,8 @@ pub struct Args {
     /// Add and announce the address, then exit. The kernel removes it when its lifetime expires.
     #[arg(long)]
     pub once: bool,
-    /// Time between two successful runs of the attach program.
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = parse_interval, requires = "attach")]
+    /// Time between two successful runs of the attach program. It is at most 5 s in the first two minutes.
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_interval, requires = "attach")]
     pub interval: Duration,
     /// Time after which the attach program is killed.
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_interval, requires = "attach")]

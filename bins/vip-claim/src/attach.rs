@@ -23,6 +23,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(2);
 /// After this long, an address that has never been attached here counts as missing, so that another node can try. Some
 /// providers need 90 seconds to move one.
 const ESCALATE_AFTER: Duration = Duration::from_secs(120);
+/// Until [`ESCALATE_AFTER`], a request of the previous primary may still take effect, so the program runs this often.
+const EARLY_INTERVAL: Duration = Duration::from_secs(5);
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -41,6 +43,7 @@ pub fn keep_attached(args: &Args) -> Result<Exit> {
     let mut command = command(args)?;
     let mut attached = false;
     let mut streak = None;
+    let started = Instant::now();
     loop {
         if !permit.allows(clock::now()) {
             std::thread::sleep(LEASE_POLL_INTERVAL);
@@ -48,7 +51,7 @@ pub fn keep_attached(args: &Args) -> Result<Exit> {
         }
 
         let began = Instant::now();
-        let mut pause = args.interval;
+        let mut pause = period(args.interval, attached, started.elapsed());
         match run(&mut command, args.timeout) {
             Ok(()) => {
                 if streak.take().is_some() || !attached {
@@ -65,11 +68,19 @@ pub fn keep_attached(args: &Args) -> Result<Exit> {
                     connection: None,
                 });
                 streak.record(args, format!("{} {cause}", args.attach[0]), attached);
-                pause = streak.pause;
-                streak.pause = (pause * 2).min(RETRY_MAX.max(args.interval));
+                pause = streak.pause.min(RETRY_MAX.max(pause));
+                streak.pause = pause * 2;
             }
         }
         std::thread::sleep(pause.saturating_sub(began.elapsed()));
+    }
+}
+
+/// Returns the time between two runs, `age` after the takeover.
+fn period(interval: Duration, attached: bool, age: Duration) -> Duration {
+    match attached && age >= ESCALATE_AFTER {
+        true => interval,
+        false => interval.min(EARLY_INTERVAL),
     }
 }
 
@@ -152,5 +163,22 @@ impl FailureStreak {
         if client.set_timeout(Some(REPLY_TIMEOUT)).is_ok() && client.call(request).is_ok() {
             self.connection = Some(client);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn by_default_the_program_runs_often_only_after_a_takeover() {
+        let words = ["vip-claim", "--attach", "/bin/true"];
+        let interval = <Args as clap::Parser>::parse_from(words).interval;
+        let hour = Duration::from_secs(3600);
+        let next = |age: &Duration| Some(*age + period(interval, true, *age));
+        let runs = std::iter::successors(Some(Duration::ZERO), next);
+        assert!(runs.take_while(|age| *age < hour).count() < 150);
+        assert_eq!(period(interval, true, hour / 60), EARLY_INTERVAL);
+        assert_eq!(period(interval, false, hour), EARLY_INTERVAL);
     }
 }

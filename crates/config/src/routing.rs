@@ -9,8 +9,8 @@ use ipnetwork::IpNetwork;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// This stays well below the rate limits of common providers, which are about one request per second.
-const INTERVAL: Duration = Duration::from_secs(5);
+/// A request at this interval uses 3 % of the rate limit of common providers, which is about one per second.
+const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A route that exists while a node holds the address.

@@ -25,7 +25,9 @@ def handle(request: TextIO) -> tuple[int, object]:
     if headers.get("Authorization") != "Bearer TOKEN":
         return 401, {}
     if (name := target.removeprefix("/v1/servers?name=")) in SERVERS:
-        return 200, {"servers": [{"id": SERVERS.index(name), "public_net": {"ipv4": {"ip": socket.gethostbyname(name)}}}]}
+        is_owner = state[ADDRESS] == {"floating_ip": {"server": SERVERS.index(name)}}
+        network = {"ipv4": {"ip": socket.gethostbyname(name)}, "floating_ips": [4711] if is_owner else []}
+        return 200, {"servers": [{"id": SERVERS.index(name), "public_net": network}]}
     if (method, target) == ("POST", f"{ADDRESS}/actions/assign"):
         subprocess.run(["ip", "route", "replace", "203.0.113.7", "via", socket.gethostbyname(SERVERS[body["server"]])], check=True)
         state[ADDRESS] = {"floating_ip": body}

@@ -61,7 +61,7 @@ def address_survives_provider_faults(trial: Trial) -> None:
     first = len(trial.history.requests)
     provider.succeed(f"touch {BROKEN}")
     statuses = trial.history.statuses[primary.name]
-    trial.wait(lambda: f"cannot verify {ADDRESS}" in str(statuses[-1].value.reasons), Rule.TRUTHFUL, "a warning", 15)
+    trial.wait(lambda: f"cannot verify {ADDRESS}" in str(statuses[-1].value.reasons), Rule.TRUTHFUL, "a warning", 45)
     time.sleep(ESCALATION + 2)
     provider.succeed(f"rm {BROKEN}")
     trial.expect_primary(primary)

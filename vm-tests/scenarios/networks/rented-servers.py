@@ -49,6 +49,14 @@ with subtest("the record and the health check name the primary"):
     t.assertEqual([code(alpha, path) for path in ("/primary/other", "/primary", "/primay/default", "/metrics")], ["503"] * 3 + ["200"])
     client.wait_until_succeeds("curl -sf localhost:8080/who | grep -x alpha")
 
+with subtest("the program for an address moves it once, and then needs one request"):
+    procedure(GUIDE, "Move a floating address", NODES, {"\n   ": "\n"})[0]()
+    for node in (alpha, beta):
+        client.succeed(": > /run/provider-calls")
+        node.succeed(*["HOTSPARE_NODE=$(hostname) attach-address"] * 3)
+        t.assertEqual(client.succeed("grep floating_ips /run/provider-calls"), "POST /v1/floating_ips/4711/actions/assign\n")
+        client.succeed(f"ip route show 203.0.113.7 | grep 'via 192.0.2.{NODES.index(node) + 1} '")
+
 with subtest("a slow provider gets few calls, and the group moves once"):
     client.succeed("touch /run/provider-broken; : > /run/provider-calls; systemd-run -q --on-active=90 --timer-property=AccuracySec=1s rm /run/provider-broken")
     epoch = int(alpha.succeed("hotspare status --json | jq .groups[0].epoch"))
