@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness dist
+.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench bench-commands check fix build install uninstall deb lintian tools book witness dist
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -17,7 +17,7 @@ help:    ## List the targets
 	@$(call describe,Building and installing,build install uninstall deb witness dist book tools)
 	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice soak torture torture-disk torture-db)
 	@$(call describe,Protocol verification,sim sim-volume faults proof model mutants fuzz)
-	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench)
+	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench bench-commands)
 # These targets share one build, which is quicker without the data for later incremental builds.
 demo test test-ci smoke: export BUILD_PROFILE ?= dev
 demo test test-ci smoke: export CARGO_INCREMENTAL ?= 0
@@ -103,6 +103,9 @@ bench-patroni: labtools ## Compare PostgreSQL failover with Patroni on an idle m
 	SAMPLES=$(RUNS) vm-tests/run bench-patroni
 bench-pgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2
 	SAMPLES=$(RUNS) TIME=$(TIME) vm-tests/run bench-pgbench
+bench-commands: labtools nixtools ## Time the daily commands on a small cluster and on one ten times as large: RUNS=3
+	for scale in 1 10; do SAMPLES=$(RUNS) SCALE=$$scale vm-tests/run bench-commands || exit; done
+	tests/nixos/check --only timing
 proof: prooftools ## Prove the protocol and replay SEEDS=3 simulator runs against it: PART=replay, SPEC=pin, WITHOUT=V1b
 	cargo build -q --workspace --example hotspare-sim
 	tests/proof/run --simulator $(or $(CARGO_TARGET_DIR),target)/debug/examples/hotspare-sim \
