@@ -19,7 +19,7 @@ class Hotspare(Stack):
     disable = ["fosvc.service"]  # the role starts it
     daemons = r"hotspare-(arbite|heartb|leased?|gate).*|vip-claim"
     units = ["hotspare-arbiter.service", "hotspare-leased.service", "hotspare-heartbeat.service", "cluster-lease.service", "cluster-address-1.service"]
-    note = "defaults (lease 1.8 s), three voters, no fence device; the service has Restart=on-failure"
+    note = "defaults (lease 1.5 s), three voters, no fence device; the service has Restart=on-failure"
     timing = ""
 
     def __init__(self):

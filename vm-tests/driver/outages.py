@@ -43,18 +43,19 @@ def keep_only_address(lab) -> None:
         config.write_text(re.sub(r' *(unit "|address "2001:).*\n', "", config.read_text()))
 
 
-ADDRESS_ONLY = "hotspare, default, only an address"
+ADDRESS_ONLY = 'hotspare, outage-budget "550ms", only an address'
 TUNED = "keepalived, adverts 0.1 s (no quorum)"
 # The role moves more often in a benchmark than it should in an hour.
+SHORT = 'moves-per-hour 0; outage-budget "550ms"'
 STACKS = [
-    ("hotspare, default (lease 1.8 s, quorum)", 'moves-per-hour 0', None),
-    ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', 'moves-per-hour 0; outage-budget "550ms"', None),
-    (ADDRESS_ONLY, "moves-per-hour 0", None),
+    ("hotspare, default (lease 1.5 s, quorum)", "moves-per-hour 0", None),
+    ('hotspare, outage-budget "550ms" (lease 0.5 s, quorum)', SHORT, None),
+    (ADDRESS_ONLY, SHORT, None),
     ("keepalived, default (adverts 1 s, no quorum)", "", vrrp("1")),
     (TUNED, "", vrrp("0.1")),
 ]
 # Seconds between two renewals or adverts of each stack.
-PERIODS = (0.606, 0.5 / 3, 0.606, 1, 0.1)
+PERIODS = (1.454 / 6, 0.5 / 6, 0.5 / 6, 1, 0.1)
 
 
 class Bench:
@@ -96,10 +97,10 @@ class Bench:
 
     def power(self) -> float:
         one, other = self.settled()
-        # The outage depends on the time since the last renewal. Three seconds span whole cycles of every stack.
-        time.sleep(next(self.phases) * 3)
+        # The outage depends on the time since the last renewal. The cuts cover the longest cycle.
+        time.sleep(next(self.phases))
         took = self.watched(one.crash, other)
-        if self.ours:
+        if self.moves_nginx:
             self.added.append(took - self.start_of(other))
         one.start()
         one.wait_booted()
@@ -156,14 +157,12 @@ class Bench:
 
 
 def run(make, runs: int, part: str) -> int:
-    """Measures everything, or only the switchover of an address if `part` is "address", or power cuts and stalls if it is "stall"."""
+    """Measures everything, or only an address against tuned keepalived if `part` is "address", or power cuts and stalls if it is "stall"."""
     print(f"bench: {runs} runs each, load {os.getloadavg()[0]:.2f} at the start", flush=True)
     rows, notes = [], []
     medians = {}
     for (name, more, peer), period in zip(STACKS, PERIODS):
         if part == "address" and name not in (ADDRESS_ONLY, TUNED):
-            continue
-        if part == "stall" and name == ADDRESS_ONLY:
             continue
         lab = make(f"    {more}\n" if more else "", peer)
         bench = Bench(lab, peer is None, peer is None and name != ADDRESS_ONLY)
@@ -181,7 +180,7 @@ def run(make, runs: int, part: str) -> int:
                 kinds.append(("service killed once", bench.killed_once))
             kinds.append(("after a primary that was cut off is heard again", bench.healed))
             if part == "address" or name == ADDRESS_ONLY:
-                kinds = [("planned move", bench.planned)]
+                kinds = kinds[:2]
             if part == "stall":
                 kinds = kinds[:1]
             for kind, measure in kinds:

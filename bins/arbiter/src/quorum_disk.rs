@@ -30,7 +30,7 @@ const REOPEN_INTERVAL: Duration = Duration::from_millis(250);
 const RETEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which an unchanged status is written again.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(2);
-/// An older status is that of a voter that hangs in I/O. A running one may sleep for a twelfth of the longest lease.
+/// An older status is that of a voter that hangs in I/O. A running one may sleep for one step of the longest lease.
 const STATUS_MAX_AGE: Duration = Duration::from_secs(10);
 /// The fastest of this many tests is reported, so that one busy moment raises no alarm.
 const SAMPLES: usize = 3;
@@ -471,7 +471,7 @@ mod tests {
                 samples: VecDeque::from([sample]),
                 ..WriteTest::default()
             };
-            test.evidence(Timetable::new(Duration::from_millis(1800)), groups)
+            test.evidence(Timetable::new(Duration::from_millis(1440)), groups)
         };
         assert_eq!(evidence(10, 50, 1), VoteEvidence::Written { ms: 50 });
         assert_eq!(evidence(10, 50, 4), VoteEvidence::Distant { ms: 180 });

@@ -120,7 +120,7 @@ pub struct GroupClient {
     pub accounts: Vec<String>,
     pub unit: Unit,
     pub strict: bool,
-    pub lease: Duration,
+    pub silence_max: Duration,
     pub disk_timeout: Duration,
     /// The addresses on which clients connect. Empty if the group has other units, which the addresses may be for.
     pub addresses: Vec<IpAddr>,
@@ -197,7 +197,7 @@ impl GroupClient {
             accounts: pairs.collect(),
             unit: Unit(replica.unit.clone()),
             strict: replica.strict,
-            lease: group.timetable.lease,
+            silence_max: group.timetable.step() * 6,
             disk_timeout: group.disk_timeout(),
             addresses: group
                 .addresses

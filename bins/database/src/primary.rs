@@ -141,7 +141,7 @@ impl Primary {
         let (stamp, position) = self.write_stamp(2)?;
         self.record(&[], stamp)?;
 
-        let mut members = Members::new(position, self.cluster.lease / 2, Instant::now());
+        let mut members = Members::new(position, self.cluster.silence_max, Instant::now());
         let mut reported = Instant::now();
         loop {
             let had_pending_stamp = self.adapter.has_pending_stamp();

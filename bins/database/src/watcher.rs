@@ -47,7 +47,7 @@ impl<T: Clone + Send + 'static> Watcher<T> {
         Watcher {
             node: peer.name.clone(),
             latest,
-            max_age: cluster.lease / 2 + POLL_INTERVAL,
+            max_age: cluster.silence_max + POLL_INTERVAL,
         }
     }
 

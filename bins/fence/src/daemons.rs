@@ -31,7 +31,7 @@ pub fn live_link(node: &str, config: &Config) -> Option<String> {
     let rounds = config
         .groups
         .iter()
-        .map(|group| group.timetable.hello_every());
+        .map(|group| group.timetable.listening_time());
     live_link_quick(node, interval)
         .or_else(|| lease_traffic_continues(node, interval, rounds.max()?).then(|| LINKS.into()))
 }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 ///
 /// systemd runs this program as cluster-lease.service; do not run it manually. The gate opens only while this node holds
 /// the lease of GROUP. It reads the deadline from memory shared with hotspare-leased and enforces it even if every other
-/// process has died. Without a renewal it removes the addresses at 8/12 of the lease, kills or freezes the group's
-/// slice at 9/12, and reboots the machine at 10/12 if a killed process can still write to shared storage.
+/// process has died. Without a renewal it removes the addresses at 28/48 of the lease, kills or freezes the group's
+/// slice at 33/48, and reboots the machine at 38/48 if a killed process can still write to shared storage.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-gate", version)]
 pub struct Args {

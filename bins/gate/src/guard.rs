@@ -1,7 +1,7 @@
 //! Enforces the lease deadline, from the moment the gate opens until the group has stopped.
 //!
 //! ```text
-//!  0 -- renewals move it --> 8/12 addresses off   9/12 kill or freeze   10/12 reboot(2) if needed
+//!  0 -- renewals move it --> 28/48 addresses off   33/48 kill or freeze   38/48 reboot(2) if needed
 //! ```
 //! Until it has halted the group, the guard depends only on the lease page, the cgroup's files and a netlink
 //! socket. It sleeps until the next step and rereads the page before acting. The lease client may wake it earlier.
@@ -299,7 +299,7 @@ impl Guard {
         }
 
         if !std::mem::replace(&mut self.addresses_removed, true) {
-            let text = "the lease was not renewed within two thirds of its duration; removed the addresses";
+            let text = "the lease was not renewed in time; removed the addresses";
             log(
                 group,
                 &self.last,
@@ -440,14 +440,14 @@ mod tests {
         let step = |ms: u64| due(at(1000 + ms), &term(), INCARNATION);
         assert!(matches!(step(0), Step::Wait(_)));
         assert_eq!(
-            step(790),
-            Step::Wait(at(1800).boot),
-            "wakes exactly at 8/12"
+            step(690),
+            Step::Wait(at(1700).boot),
+            "wakes exactly at 28/48"
         );
-        assert_eq!(step(800), Step::BeginStop);
-        assert_eq!(step(899), Step::BeginStop);
-        assert_eq!(step(900), Step::Kill);
-        assert_eq!(step(1000), Step::SelfFence);
+        assert_eq!(step(700), Step::BeginStop);
+        assert_eq!(step(824), Step::BeginStop);
+        assert_eq!(step(825), Step::Kill);
+        assert_eq!(step(950), Step::SelfFence);
     }
 
     #[test]
@@ -458,12 +458,12 @@ mod tests {
                 .unwrap()
         };
         assert_eq!(
-            [300, 900, 980, 1199].map(|began| reboot_at(began, true)),
-            [400, 1000, 1030, 1249]
+            [300, 825, 930, 1199].map(|began| reboot_at(began, true)),
+            [425, 950, 993, 1262]
         );
         assert_eq!(
             (reboot_at(3000, true), reboot_at(3000, false)),
-            (8000, 3050)
+            (8000, 3063)
         );
     }
 
@@ -473,7 +473,7 @@ mod tests {
             may_suspend: true,
             ..term()
         };
-        let steps = [899, 900, 300_899, 300_900].map(|ms| due(at(1000 + ms), &term, INCARNATION));
+        let steps = [824, 825, 300_824, 300_825].map(|ms| due(at(1000 + ms), &term, INCARNATION));
         assert_eq!(
             steps,
             [
@@ -502,15 +502,15 @@ mod tests {
     #[test]
     fn wakes_by_the_faster_clock() {
         let slewed = Timestamp {
-            boot: at(1600).boot,
-            raw: at(1700).raw,
-        };
-        assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1700).boot));
-        let slewed = Timestamp {
-            boot: at(1700).boot,
+            boot: at(1500).boot,
             raw: at(1600).raw,
         };
-        assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1800).boot));
+        assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1600).boot));
+        let slewed = Timestamp {
+            boot: at(1600).boot,
+            raw: at(1500).raw,
+        };
+        assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1700).boot));
     }
 
     #[test]

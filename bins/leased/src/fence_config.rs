@@ -4,7 +4,7 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::NodeSet;
 use hotspare_core::lease::FenceConfig;
 
-/// Computes which nodes this one may fence and when: after half a lease without contact (a quarter in a fence pair),
+/// Computes which nodes this one may fence and when: after half a lease without contact (sooner in a fence pair),
 /// and later on less preferred nodes (F6).
 pub fn fence_config(config: &Config, me: &Node, group: &Group) -> Option<FenceConfig> {
     if config.is_manual_pair() {
@@ -24,7 +24,11 @@ pub fn fence_config(config: &Config, me: &Node, group: &Group) -> Option<FenceCo
     let delay = lease * rank.unwrap_or_default() / 8;
     // In a fence pair the proof must arrive before this node's own lease expires.
     let votes = config.fence_votes();
-    let silence = if votes { lease / 4 } else { lease / 2 };
+    let silence = if votes {
+        group.timetable.pair_silence()
+    } else {
+        lease / 2
+    };
     Some(FenceConfig {
         silence,
         delay,

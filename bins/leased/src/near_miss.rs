@@ -4,13 +4,13 @@ use crate::messages::span;
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::lease::LeaseTerm;
-use hotspare_core::timetable::{LEASE_MAX, Timetable};
+use hotspare_core::timetable::{BUDGET_MAX, Timetable};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const HOURS_KEPT: u32 = 24;
-/// A renewal is a near miss if at most this many twelfths of the lease remained. A punctual one leaves five.
+/// A renewal is a near miss if at most this many steps of the timetable remained. A punctual one leaves five.
 const NEAR_MISS_STEPS: u32 = 2;
 /// An interruption that outlasts this many leases is an outage, for which a longer budget is no remedy.
 const INTERRUPTION_LEASES_MAX: u32 = 4;
@@ -34,11 +34,11 @@ impl Renewal {
         limit.saturating_sub(self.gap)
     }
 
-    /// Returns the outage budget in seconds that survives an interruption as long as the gap, whenever it starts. A
-    /// lease tolerates 5/12 of its duration, or 8/12 with a suspension. The budget is a tenth longer than the lease.
+    /// Returns the outage budget in seconds with which an interruption as long as the gap is no near miss, whenever it
+    /// starts. A lease tolerates five steps, or eight with a suspension.
     fn sufficient_budget(self) -> u128 {
-        let tolerated = if self.may_suspend { 8 } else { 5 };
-        ((self.gap * 12 / tolerated).min(LEASE_MAX) * 11 / 10)
+        let tolerated = if self.may_suspend { 8 } else { 5 } - NEAR_MISS_STEPS;
+        Timetable::budget_for_step(self.gap / tolerated)
             .as_millis()
             .div_ceil(1000)
     }
@@ -49,8 +49,8 @@ impl Renewal {
             Duration::ZERO => "which restarted the group".into(),
             margin => format!("{} short of a failover", span(margin)),
         };
-        let advice = match self.timetable.lease {
-            LEASE_MAX => String::new(),
+        let advice = match Timetable::for_budget(BUDGET_MAX) {
+            Some(longest) if longest == self.timetable => String::new(),
             _ => format!(", or set outage-budget \"{}s\"", self.sufficient_budget()),
         };
         let text = format!(
@@ -189,10 +189,10 @@ mod tests {
 
     #[test]
     fn a_retried_renewal_is_recorded_without_a_warning() {
-        let margins = publish(&[(0, 1, true), (600, 1, true), (1000, 1, true)]);
+        let margins = publish(&[(0, 1, true), (450, 1, true), (650, 1, true)]);
         assert_eq!(
             (margins.least(), margins.warning()),
-            (Some(Duration::from_millis(300)), None)
+            (Some(Duration::from_millis(375)), None)
         );
     }
 
@@ -205,7 +205,7 @@ mod tests {
                 .warning()
                 .unwrap()
                 .text
-                .contains("outage-budget \"3s\"")
+                .contains("outage-budget \"4s\"")
         );
         margins.expire(at(87_000_000));
         assert_eq!((margins.least(), margins.warning()), (None, None));

@@ -122,22 +122,3 @@ pub struct ChangeOptions {
     #[arg(long)]
     pub json: bool,
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_commands_that_hotspare_forwards_follow_its_convention() {
-        let lines = hotspare_ui::args::FORWARDED_VOLUME_COMMANDS.lines().skip(1);
-        for name in lines.filter_map(|it| it.split_whitespace().next()) {
-            let options = if name == "status" {
-                "--json"
-            } else {
-                "--json --dry-run --yes"
-            };
-            let words = format!("hotspare-replicate {name} data {options}");
-            assert!(Args::try_parse_from(words.split(' ')).is_ok(), "{words}");
-        }
-    }
-}

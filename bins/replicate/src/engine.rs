@@ -8,8 +8,8 @@
 //!  lease client, control socket, handshakes, blocking disk jobs: separate threads that send events
 //! ```
 //! It is single-threaded, because every thread on a request's path adds a wake-up to its latency. It checks the lease
-//! page after each wait and before it sends replies: completions are suspended at 8/12 of the lease and all I/O fails at
-//! 9/12 (R10), without relying on any other process.
+//! page after each wait and before it sends replies: completions are suspended at 28/48 of the lease and all I/O fails at
+//! 33/48 (R10), without relying on any other process.
 
 mod buffers;
 mod bus;

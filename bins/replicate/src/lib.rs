@@ -242,3 +242,23 @@ fn find_volume<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a Vol
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[test]
+    fn the_commands_that_hotspare_forwards_follow_its_convention() {
+        let lines = hotspare_ui::args::FORWARDED_VOLUME_COMMANDS.lines().skip(1);
+        for name in lines.filter_map(|it| it.split_whitespace().next()) {
+            let options = if name == "status" {
+                "--json"
+            } else {
+                "--json --dry-run --yes"
+            };
+            let words = format!("hotspare-replicate {name} data {options}");
+            assert!(Args::try_parse_from(words.split(' ')).is_ok(), "{words}");
+        }
+    }
+}

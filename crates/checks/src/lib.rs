@@ -207,7 +207,7 @@ fn check_group_count(groups: &[&Group], report: &mut Report) {
     let seconds = count as f64 / GROUPS_PER_SECOND;
     if let Some(group) = groups
         .iter()
-        .find(|it| it.timetable.lease.as_secs_f64() < seconds)
+        .find(|it| (it.timetable.step() * 12).as_secs_f64() < seconds)
     {
         let budget = seconds.ceil() + 1.0;
         report.warn("unit", format!("with {count} groups, a restart of hotspare-leased can outlast the lease of {}: set `outage-budget \"{budget}s\"`", group.name));

@@ -29,12 +29,12 @@ impl Observation {
     /// Fails if the lease client of a candidate does not answer, or the arbiter of any other node.
     pub fn listen(config: &Config, me: &str) -> Result<Observation> {
         let groups = config.groups_of(me).filter(|group| !group.is_lock());
-        let round = groups.map(|group| group.timetable.hello_every()).min();
+        let round = groups.map(|group| group.timetable.listening_time()).min();
         let round = round.or_else(|| {
             config
                 .groups
                 .iter()
-                .map(|group| group.timetable.hello_every())
+                .map(|group| group.timetable.listening_time())
                 .min()
         });
         let window = round.unwrap_or_default() + LISTEN_MARGIN;

@@ -629,7 +629,7 @@ impl Config {
         self.groups.iter().find(|group| group.name == name)
     }
 
-    /// Returns the shortest step (a twelfth of a lease) of any group, from which network timeouts are derived.
+    /// Returns the shortest step of any group, from which network timeouts are derived.
     #[must_use]
     pub fn shortest_step(&self) -> Duration {
         self.groups

@@ -82,7 +82,7 @@ fn the_example_with_an_address_only_is_short() {
     let text = include_str!("../../../kdl-examples/vip-only.kdl");
     assert!(text.lines().count() <= 15);
     let config = Config::parse("vip-only.kdl", text).unwrap();
-    assert_eq!(config.groups[0].timetable.lease.as_millis(), 1818);
+    assert_eq!(config.groups[0].timetable.lease.as_millis(), 1454);
     assert_eq!(config.voters.len(), 3);
 }
 

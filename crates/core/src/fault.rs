@@ -61,7 +61,7 @@ pub enum Fault {
     VotesCountTwice,
     /// H2: the lease counts from when the round was sent.
     CountFromAnswer,
-    /// H2: belief ends before the voters' promise can (drift margin, kill at 9/12).
+    /// H2: belief ends before the voters' promise can (drift margin, kill at 33/48).
     NoDriftMargin,
     /// H2: answers count for the current round only.
     OldRoundsCount,

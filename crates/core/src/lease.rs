@@ -4,7 +4,7 @@
 //!            parked bid / free lease               Accept chosen
 //!  Watching -------------------------> Bidding -----------------------> Held
 //!     ^  |                                                             | |  |
-//!     |  '--named as successor--> Confirming --renewed by a majority-->' |  | 9/12 L without a majority
+//!     |  '--named as successor--> Confirming --renewed by a majority-->' |  | 33/48 L without a majority
 //!     |                                                                  |  v
 //!     |<---release---- (proof: nothing runs) ----------------------------'  Lost
 //!     |<---chosen----- HandingOver <-- proof, a ready successor ---- Held    |

@@ -153,7 +153,7 @@ impl<Node: Ord> Evidence<Node> {
 
 /// Returns the longest synced write that fits an outage budget.
 ///
-/// A takeover waits for at least two thirds of a lease, which is 0.6 budgets, and then for two writes in sequence. A voter
+/// A takeover waits for at least five sixths of a lease, which is 0.6 budgets, and then for two writes in sequence. A voter
 /// writes one register at a time, so the `groups` that need its disk together share that time.
 #[must_use]
 pub fn write_limit(outage_budget: Duration, groups: u32) -> Duration {

@@ -1,9 +1,9 @@
-//! Derives all deadlines from the lease duration, in twelfths (docs/internals/protocol.md).
+//! Derives all deadlines from the lease duration, in 48ths of it (docs/internals/protocol.md).
 //!
 //! ```text
-//!  0        4/12  5  6  7     8/12       9/12     10/12    U=0.905      12/12
-//!  |---------|----|--|--|------|----------|---------|---------|-----------|
-//!  sent     renew  retries   begin stop  kill   self-fence  nothing runs  voters may grant
+//!  0       8     13  18  23      28        33        38        43.4          48
+//!  |-------|-----|---|---|-------|---------|---------|---------|-------------|
+//!  sent  renew     retries   begin stop   kill   self-fence  nothing runs  voters may grant
 //! ```
 
 use std::time::Duration;
@@ -14,6 +14,10 @@ pub const RHO_PERCENT: u32 = 5;
 pub const LEASE_MIN: Duration = Duration::from_millis(500);
 /// The longest supported lease.
 pub const LEASE_MAX: Duration = Duration::from_secs(60);
+/// The shortest supported outage budget.
+const BUDGET_MIN: Duration = Duration::from_millis(550);
+/// The longest supported outage budget.
+pub const BUDGET_MAX: Duration = Duration::from_secs(66);
 /// The default outage budget, which excludes the start of the service.
 pub const BUDGET_DEFAULT: Duration = Duration::from_secs(2);
 
@@ -38,25 +42,38 @@ impl Timetable {
         Timetable { lease }
     }
 
-    /// Returns the timetable that fits `budget`: one lease plus a tenth for the vote and systemd jobs. Returns `None`
-    /// if that lease is out of range.
+    /// Returns the timetable that fits `budget`, or `None` if that is out of range. The lease takes 8/11 of it, which
+    /// leaves the rest to the vote and to systemd's jobs.
     #[must_use]
     pub fn for_budget(budget: Duration) -> Option<Timetable> {
-        let lease = Duration::from_millis(u64::try_from(budget.as_millis()).ok()? * 10 / 11);
-        (LEASE_MIN..=LEASE_MAX)
-            .contains(&lease)
-            .then(|| Timetable::new(lease))
+        let lease = Duration::from_millis(u64::try_from(budget.as_millis() * 8 / 11).ok()?);
+        (BUDGET_MIN..=BUDGET_MAX)
+            .contains(&budget)
+            .then(|| Timetable::new(lease.max(LEASE_MIN)))
     }
 
-    /// Returns an exact multiple of the step, so that periods stay aligned.
-    fn twelfths(self, n: u32) -> Duration {
-        self.lease / 12 * n
+    /// Returns the outage budget whose step lasts `step`, or else the longest one.
+    #[must_use]
+    pub fn budget_for_step(step: Duration) -> Duration {
+        (step * 66 / 5).min(BUDGET_MAX)
     }
 
-    /// A twelfth of the lease: the grid, the time between two tries.
+    /// Returns `n` 48ths of the lease. They are exact multiples, so that periods stay aligned.
+    fn parts(self, n: u32) -> Duration {
+        self.lease / 48 * n
+    }
+
+    /// The time between two attempts, and between two measures of the gate.
     #[must_use]
     pub fn step(self) -> Duration {
-        self.twelfths(1)
+        self.parts(5)
+    }
+
+    /// The interval of renewals, of hellos and of a candidate's requests to the voters, which all share a wakeup. A
+    /// stall that is shorter than the rest of the lease moves no group.
+    #[must_use]
+    pub fn period(self) -> Duration {
+        self.parts(8)
     }
 
     /// Returns the offset of attempt `n` (0 is the renewal) from the last granted round, or `None` after the last.
@@ -65,7 +82,7 @@ impl Timetable {
     #[must_use]
     pub fn attempt(self, n: u32) -> Option<Duration> {
         match n {
-            0..=4 => Some(self.twelfths(4 + n)),
+            0..=4 => Some(self.period() + self.step() * n),
             5..Self::ATTEMPTS => Some(self.begin_stop() + self.step() * (n - 4) / 4),
             _ => None,
         }
@@ -74,19 +91,31 @@ impl Timetable {
     /// The reversible step: the address drops traffic.
     #[must_use]
     pub fn begin_stop(self) -> Duration {
-        self.twelfths(8)
+        self.parts(28)
     }
 
     /// The irreversible step: everything in the group's slice is killed.
     #[must_use]
     pub fn kill(self) -> Duration {
-        self.twelfths(9)
+        self.parts(33)
     }
 
     /// The last step: the machine reboots if processes remain.
     #[must_use]
     pub fn self_fence(self) -> Duration {
-        self.twelfths(10)
+        self.parts(38)
+    }
+
+    /// How long the peer of a fence pair may leave a request unanswered. That leaves two steps to fence it.
+    #[must_use]
+    pub fn pair_silence(self) -> Duration {
+        self.step() * 3
+    }
+
+    /// How long to listen before a node counts as silent. It spans two hellos.
+    #[must_use]
+    pub fn listening_time(self) -> Duration {
+        self.step() * 4
     }
 
     /// The remaining lease at a voter once the holder is past its kill deadline and last retry.
@@ -105,18 +134,6 @@ impl Timetable {
     #[must_use]
     pub fn quarantine(self) -> Duration {
         self.lease * (100 + 2 * RHO_PERCENT) / 100
-    }
-
-    /// How often a candidate reads the voters and repeats what it parked there.
-    #[must_use]
-    pub fn read_every(self) -> Duration {
-        self.twelfths(2)
-    }
-
-    /// The interval of hello messages. It equals the renewal interval, so that both share a wakeup.
-    #[must_use]
-    pub fn hello_every(self) -> Duration {
-        self.twelfths(4)
     }
 
     /// The kernel lifetime of an address in whole seconds, as a backstop.
@@ -159,17 +176,14 @@ mod tests {
     fn the_whole_table_of_a_lease_of_1200_ms() {
         let ms = Duration::from_millis;
         let t = Timetable::new(ms(1200));
-        let attempts: Vec<Option<Duration>> = (0..9).map(|n| t.attempt(n)).collect();
-        let wanted = [400, 500, 600, 700, 800, 825, 850, 875].map(|at| Some(ms(at)));
+        let attempts: Vec<Option<u128>> = (0..9).map(|n| Some(t.attempt(n)?.as_millis())).collect();
+        let wanted = [200, 325, 450, 575, 700, 731, 762, 793].map(Some);
         assert_eq!(attempts, [&wanted[..], &[None]].concat());
         assert_eq!(
             [t.step(), t.begin_stop(), t.kill(), t.self_fence()],
-            [100, 800, 900, 1000].map(ms)
+            [125, 700, 825, 950].map(ms)
         );
-        assert_eq!(
-            [t.quarantine(), t.read_every(), t.hello_every()],
-            [1320, 200, 400].map(ms)
-        );
+        assert_eq!([t.quarantine(), t.period()], [1320, 200].map(ms));
         assert_eq!(t.holder_validity().as_micros(), 1_085_714);
         let lifetime = |lease| Timetable::new(ms(lease)).address_lifetime().as_secs();
         assert_eq!(
@@ -187,23 +201,28 @@ mod tests {
 
     #[test]
     fn budgets() {
-        assert_eq!(Timetable::for_budget(Duration::from_secs(67)), None);
+        let lease = |ms| {
+            Some(
+                Timetable::for_budget(Duration::from_millis(ms))?
+                    .lease
+                    .as_millis(),
+            )
+        };
         assert_eq!(
-            Timetable::for_budget(Duration::from_secs(66))
-                .unwrap()
-                .lease,
-            LEASE_MAX
+            [540, 550, 700, 2000, 66_000, 67_000].map(lease),
+            [None, Some(500), Some(509), Some(1454), Some(48_000), None]
         );
-        assert_eq!(
-            Timetable::for_budget(BUDGET_DEFAULT).unwrap().lease,
-            Duration::from_millis(1818)
-        );
-        assert_eq!(
-            Timetable::for_budget(Duration::from_millis(550))
-                .unwrap()
-                .lease,
-            Duration::from_millis(500)
-        );
-        assert_eq!(Timetable::for_budget(Duration::from_millis(540)), None);
+    }
+
+    #[test]
+    fn the_default_tolerates_a_stall_of_1200_ms() {
+        let t = Timetable::for_budget(BUDGET_DEFAULT).unwrap();
+        let margins = [
+            t.lease - t.period(),
+            t.kill() - t.period(),
+            t.self_fence() - t.kill(),
+        ];
+        assert_eq!(margins.map(|it| it.as_millis()), [1211, 757, 151]);
+        assert_eq!(Timetable::budget_for_step(t.step()).as_millis(), 1999);
     }
 }

@@ -12,7 +12,7 @@ impl World {
         let rank = u32::try_from(node).expect("few nodes");
         self.profile.fences.then(|| FenceConfig {
             silence: if self.profile.fence_votes {
-                lease / 4
+                self.timetable(node).pair_silence()
             } else {
                 lease / 2
             },

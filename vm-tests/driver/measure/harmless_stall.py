@@ -35,6 +35,6 @@ def is_harmless(settled: Callable[[], tuple[Nspawn, Nspawn]], stall: float, peri
 
 
 def longest(settled: Callable[[], tuple[Nspawn, Nspawn]], outage: float, period: float) -> float:
-    """Descends from the median `outage` in steps of a twentieth. All times are in seconds."""
-    stalls = (outage * step / 20 for step in range(20, 0, -1))
+    """Descends from the median `outage` in steps of a fortieth. All times are in seconds."""
+    stalls = (outage * step / 40 for step in range(38, 0, -1))
     return next((stall for stall in stalls if is_harmless(settled, stall, period)), 0)

@@ -1,5 +1,5 @@
-# The primary is cut off for a moment. A cut that ends before 8/12 of the lease changes nothing at all; one that ends between
-# 8/12 and 9/12 takes the addresses off and puts them back, and restarts nothing. A longer one is a near miss.
+# The primary is cut off for a moment. A short cut changes nothing at all, and a longer one takes the addresses off and puts them
+# back, and restarts nothing. A still longer one is a near miss.
 # lab-config: outage-budget "26s"
 import json
 
@@ -26,9 +26,9 @@ def unchanged():
     t.assertEqual(told(KILL), 0)
 
 
-with subtest("shorter than 8/12: renewals are missed, and nothing happens"):
+with subtest("a short cut: renewals are missed, and nothing happens"):
     alpha.block()
-    while left() > 11000:  # of 21.4 s; 8/12 of the lease have passed when 5.6 s are left
+    while left() > 11000:  # of 17.1 s; the addresses go when 6.1 s are left
         pass
     alpha.unblock()
     while left() < 16000:
@@ -36,7 +36,7 @@ with subtest("shorter than 8/12: renewals are missed, and nothing happens"):
     t.assertEqual(told(BEGIN_STOP), 0)
     unchanged()
 
-with subtest("between 8/12 and 9/12: the addresses go and come back, nothing is restarted"):
+with subtest("before the kill deadline: the addresses go and come back, nothing is restarted"):
     alpha.block()
     alpha.wait_until_succeeds(f"journalctl -o cat --no-pager MESSAGE_ID={BEGIN_STOP} | grep .")
     alpha.unblock()
@@ -44,10 +44,10 @@ with subtest("between 8/12 and 9/12: the addresses go and come back, nothing is 
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
     unchanged()
 
-with subtest("after 10/12: the group is suspended and resumes, and both candidates report the near miss and stay OK"):
+with subtest("after the deadline of the reset: the group is suspended and resumes, and both candidates report the near miss and stay OK"):
     alpha.block()
     alpha.wait_until_succeeds("grep -x 1 /sys/fs/cgroup/cluster.slice/cluster-default.slice/cgroup.freeze")
-    alpha.succeed("sleep 2")  # a twelfth of the lease
+    alpha.succeed("sleep 2")  # one step of the timetable
     alpha.unblock()
     for node in (alpha, beta):
         node.wait_until_succeeds("hotspare status | grep -E 'short of a failover .*outage-budget \"3[0-9]s\"'")

@@ -1,4 +1,4 @@
-# A guest that is paused with its clocks stopped serves again when it resumes: for at most 9/12 of a lease, and less if it hears its peers.
+# A guest that is paused with its clocks stopped serves again when it resumes: for at most 33/48 of a lease, and less if it hears its peers.
 # lab-machines: alpha
 # lab-kernel: release
 # lab-config: hold-down "1s"; moves-per-hour 0
@@ -49,8 +49,8 @@ status = beta.wait_until_succeeds("hotspare status -v", 2 * SLOW)
 LEASE = int(re.search(r"of (\d+) ms left", status)[1]) / 1000
 alpha.copy_text("/root/watch", WATCH)
 
-with subtest("cut off, it is frozen by 10/12 of the lease"):
-    t.assertTrue(LEASE * 4 / 12 < overlap(is_cut_off=True) < LEASE * 10 / 12)
+with subtest("cut off, it is frozen by 38/48 of the lease"):
+    t.assertTrue(LEASE * 20 / 48 < overlap(is_cut_off=True) < LEASE * 38 / 48)
 
 with subtest("connected, it stops by its next renewal"):
-    t.assertLess(overlap(is_cut_off=False), LEASE * 5 / 12)
+    t.assertLess(overlap(is_cut_off=False), LEASE * 13 / 48)

@@ -40,7 +40,7 @@ with subtest("the last move outlives the lease client, and all moves outlive a p
     alpha.wait_until_succeeds("grep '\"from\":\"beta\"' /var/lib/hotspare/moves")
     # With the default lease, a stall of the host during the restart would cause a fourth move.
     alpha.succeed("""sed -i '/^group/a outage-budget "5s"' /etc/hotspare/cluster.kdl; hotspare push""", timeout=120)
-    alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].left_ms > 3000'")
+    alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].left_ms > 2000'")
     alpha.succeed("systemctl restart hotspare-leased; systemctl restart hotspare-arbiter")
     alpha.wait_until_succeeds("(hotspare status || true) | grep 'last takeover .* beta -> alpha'")
     t.assertEqual(len(json.loads(witness.succeed("hotspare timeline --list --json", timeout=60))), 3)

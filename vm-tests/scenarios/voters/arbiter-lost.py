@@ -20,7 +20,7 @@ with subtest("the arbiter loses its power: a warning, and nothing moves"):
 
 with subtest("its voter is restarted, and so is that of the primary: nothing moves"):
     alpha.succeed("systemctl restart hotspare-arbiter")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'lease (39|4[0-5]).. of 4545 ms left'")  # both voters that are left have renewed it
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'lease 3[1-3].. of 3636 ms left'")  # both voters that are left have renewed it
     beta.succeed("systemctl restart hotspare-arbiter")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, '")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)

@@ -1,9 +1,9 @@
 # The voters restart one after another, as in `hotspare push` or an upgrade. The primary's next renewal succeeds at the first attempt.
-# lab-config: outage-budget "13200ms"
+# lab-config: outage-budget "33s"
 import json
 import time
 
-RENEWAL_MS, RETRY_MS = 4000, 1000  # of a 12 s lease
+RENEWAL_MS, RETRY_MS = 4000, 2500  # of a 24 s lease
 
 
 def remaining_ms():

@@ -129,14 +129,9 @@ fn print_caveats(config: &hotspare_config::Config) {
         let [one, other] = config.voters.as_slice() else {
             continue;
         };
-        // At worst the peer fails just before a renewal (4/12 of the lease) and is detected 3/12 later. Fencing must
-        // finish before the gate kills the group.
-        let time = format::ms(
-            group
-                .timetable
-                .kill()
-                .saturating_sub(group.timetable.lease * 7 / 12),
-        );
+        // At worst the peer fails just before a renewal. Fencing must finish before the gate kills the group.
+        let table = group.timetable;
+        let time = format::ms(table.kill() - table.period() - table.pair_silence());
         say!(
             "note: {one} and {other} are the only voters, so quorum depends on fencing. If one fails, the other \
              continues only after fencing it, and {} stops if that takes longer than {time}. If the fence device \

@@ -65,7 +65,7 @@ pub fn explain(config: &Config) -> String {
 
         let rest = [
             (
-                table.lease * 2 / 3,
+                table.lease - table.period(),
                 "minimum time from a power cut to the next lease grant",
             ),
             (
@@ -165,9 +165,9 @@ mod tests {
         let config = hotspare_config::Config::parse("vip-only.kdl", text).unwrap();
         let output = super::explain(&config);
         for line in [
-            "default: outage budget 2000 ms, so the lease is 1818 ms",
-            "    606 ms  the next renewal",
-            "   1363 ms  all processes of the group are killed",
+            "default: outage budget 2000 ms, so the lease is 1454 ms",
+            "    242 ms  the next renewal",
+            "    999 ms  all processes of the group are killed",
         ] {
             assert!(output.contains(line), "{line:?} is missing in\n{output}");
         }
@@ -186,7 +186,7 @@ mod tests {
         let output = super::backstops(&config, &[dog(true, 10)]);
         assert!(
             output.contains("watchdog0 (iTCO_wdt) is armed: 10 s")
-                && output.contains("longer than the stop deadline of default (1644 ms)"),
+                && output.contains("longer than the stop deadline of default (1315 ms)"),
             "{output}"
         );
         assert!(!super::backstops(&config, &[dog(true, 1)]).contains("longer than"));

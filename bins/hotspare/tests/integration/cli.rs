@@ -133,8 +133,7 @@ fn explain_timing_needs_no_cluster() {
         .assert()
         .success();
     assert!(
-        utf8(&result.get_output().stdout)
-            .contains("1363 ms  all processes of the group are killed")
+        utf8(&result.get_output().stdout).contains("999 ms  all processes of the group are killed")
     );
 }
 

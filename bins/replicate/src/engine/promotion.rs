@@ -122,8 +122,8 @@ impl Engine {
         })
     }
 
-    /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at
-    /// 9/12.
+    /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 28/48 of the lease and revoke I/O at
+    /// 33/48.
     pub(super) fn watch_lease(&mut self) {
         let before = self.time;
         self.time = clock::advance(before);

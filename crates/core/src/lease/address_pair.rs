@@ -57,7 +57,7 @@ impl Lease {
         if self.is_peer_voter_silent() || is_contested {
             pair.alone_until = self
                 .now
-                .plus(ANNOUNCE_TIME + self.config.timetable.read_every());
+                .plus(ANNOUNCE_TIME + self.config.timetable.period());
             self.address_pair = Some(pair);
         }
     }

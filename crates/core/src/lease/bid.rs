@@ -232,7 +232,7 @@ impl Lease {
         };
         bid.proposal.next_send = match bid.proposal.accept {
             Some(_) => now.plus(timetable.step()),
-            None => now.next_turn(timetable.read_every()),
+            None => now.next_turn(timetable.period()),
         };
 
         let too_late = bid

@@ -39,8 +39,8 @@ impl Lease {
     /// Sets the fence delay of all `groups` on one node of a fence pair (F6). Both nodes must list them in the same
     /// order.
     ///
-    /// The holder of the first running group starts within 5/12 of a lease, and a device may take 2/12. Its peer may have
-    /// last heard it 2/12 before the partition, so it waits for 9/12 of silence.
+    /// The holder of the first running group starts within five steps, and a device may take two. Its peer may have last
+    /// heard it two steps before the partition, so it waits for nine steps of silence.
     pub fn order_fencing(groups: &mut [&mut Lease]) {
         groups.sort_by_key(|it| (!it.config.automatic, it.config.timetable.lease));
         let shared = || groups.iter().filter(|it| it.config.fence.is_some());
@@ -52,7 +52,7 @@ impl Lease {
         };
 
         let me = first.config.me;
-        let halves = if is_held(first) {
+        let rank = if is_held(first) {
             0
         } else if first.newest_accepted().is_some_and(|it| it.holder != me) {
             1
@@ -61,12 +61,11 @@ impl Lease {
         } else {
             3
         };
-        let lease = first.config.timetable.lease;
+        let step = first.config.timetable.step();
         for config in groups.iter_mut().map(|it| &mut it.config) {
             if let Some(fence) = &mut config.fence {
-                let lease = lease.max(config.timetable.lease);
-                let wait = lease / 4 + lease * halves / 2;
-                fence.delay = match halves {
+                let wait = step.max(config.timetable.step()) * (3 + 6 * rank);
+                fence.delay = match rank {
                     0 => Duration::ZERO,
                     _ => wait.saturating_sub(fence.silence),
                 };
@@ -224,9 +223,8 @@ impl Lease {
         let Phase::Held(held) = &self.phase else {
             return None;
         };
-        let late = self
-            .now
-            .any_past(held.lease_term.sent.plus(held.timetable().lease * 5 / 12));
+        let second_retry = held.lease_term.sent.plus(held.timetable().attempt(2)?);
+        let late = self.now.any_past(second_retry);
         self.missing_voter().filter(|target| {
             late && held.ending.is_none() && self.is_peer_unreachable(target.node, config)
         })

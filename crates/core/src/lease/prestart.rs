@@ -76,7 +76,7 @@ impl Lease {
         self.revoke_grant(epoch, to);
     }
 
-    /// Starts the gate of a parked bidder once the holder is past its kill deadline (9/12) and last renewal attempt.
+    /// Starts the gate of a parked bidder once the holder is past its kill deadline and last renewal attempt.
     /// Cancels the start if the holder turns out to have renewed.
     fn prestart_before_expiry(&mut self) {
         let LeaseView::Live(live) = self.lease_view() else {

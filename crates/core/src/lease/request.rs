@@ -338,7 +338,7 @@ impl Lease {
                 message,
             });
             if let Some(pending) = &mut self.pending {
-                pending.next_ask = now.plus(self.config.timetable.hello_every());
+                pending.next_ask = now.plus(self.config.timetable.period());
             }
         }
     }

@@ -378,15 +378,17 @@ impl Lease {
         }
         let timetable = self.config.timetable;
         // Poll often enough that one lost reply does not make a voter look unreachable.
-        let every = if self.is_idle_lock() {
-            timetable.hello_every()
-        } else {
-            timetable.read_every()
-        };
+        let every = timetable.period() * if self.is_idle_lock() { 2 } else { 1 };
         self.next_read = self.now.next_turn(every);
-        // Replies to a parked bid replace polling, except that fencing and volumes need the recorded value.
+        // Replies to a parked bid replace polling, except that fencing and volumes need the recorded value. A voter that
+        // is still catching up after its boot answers only reads, and without those this node would seem to be cut off.
+        let has_answered = |view: &VoterView| {
+            view.read
+                .is_some_and(|at| self.now.longest_since(at) < every * 3 / 2)
+        };
         let parks = matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.accept.is_none());
         let parks = parks
+            && self.voters.values().all(has_answered)
             && self.config.fence.is_none()
             && !self.pinning.is_manual
             && self.config.data.is_none();
@@ -412,7 +414,7 @@ impl Lease {
         let every = if self.is_alone() {
             HEALING_INTERVAL
         } else {
-            timetable.hello_every() * if self.is_idle_lock() { 3 } else { 1 }
+            timetable.period() * if self.is_idle_lock() { 6 } else { 1 }
         };
         let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired())
             .then_some(self.incarnation);

@@ -13,9 +13,9 @@ const SUSPENDED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseState {
     Valid,
-    /// Past 8/12 of the lease: no operation starts or completes until it is renewed.
+    /// Past 28/48 of the lease: no operation starts or completes until it is renewed.
     Expiring,
-    /// Past 9/12 of the lease or the end of a suspension, released or superseded.
+    /// Past 33/48 of the lease or the end of a suspension, released or superseded.
     Expired,
 }
 
@@ -135,15 +135,15 @@ mod tests {
         writer.publish(&lease_term(1, 1000));
         let mut watch = follow().unwrap();
         let mut standing = |now| watch.check(at(now));
-        assert_eq!(standing(1799), LeaseState::Valid);
-        assert_eq!(standing(1800), LeaseState::Expiring);
-        assert_eq!(standing(1900), LeaseState::Expired);
+        assert_eq!(standing(1699), LeaseState::Valid);
+        assert_eq!(standing(1700), LeaseState::Expiring);
+        assert_eq!(standing(1825), LeaseState::Expired);
         writer.publish(&lease_term(1, 1850));
         assert_eq!(standing(1900), LeaseState::Valid, "renewed in time");
-        assert_eq!(watch.until_step(at(1900), true), Duration::from_millis(750));
+        assert_eq!(watch.until_step(at(1900), true), Duration::from_millis(650));
         assert_eq!(
             watch.until_step(at(1900), false),
-            Duration::from_millis(850)
+            Duration::from_millis(775)
         );
         assert_eq!(
             watch.check(Timestamp {

@@ -10,7 +10,7 @@ use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::{CandidateCondition, Cause};
 use hotspare_core::takeover::{FenceEvidence, Obstacle, Outlook, VoteEvidence, write_limit};
-use hotspare_core::timetable::LEASE_MAX;
+use hotspare_core::timetable::BUDGET_MAX;
 use hotspare_daemon::admission::local_data;
 use hotspare_os::paths;
 use hotspare_ui::format::span;
@@ -226,7 +226,7 @@ fn vote_problem(
         VoteEvidence::Distant { ms } => {
             let limit = timetable.step().as_millis();
             // A renewal allows about a thirteenth of the budget. A twentieth leaves room for jitter.
-            let budget = u64::from(ms.div_ceil(1000 / 20)).min(LEASE_MAX.as_secs() * 11 / 10);
+            let budget = u64::from(ms.div_ceil(1000 / 20)).min(BUDGET_MAX.as_secs());
             (
                 format!(
                     "the round trip from {name} to the voter {voter} takes {ms} ms, and a renewal allows {limit} ms"
@@ -244,7 +244,7 @@ fn vote_problem(
             format!("{voter} does not renew the lease of {name} yet"),
             format!(
                 "wait {} for earlier leases to expire; if this persists: {}",
-                span((timetable.quarantine() + timetable.hello_every()).as_millis() as u64),
+                span((timetable.quarantine() + timetable.period()).as_millis() as u64),
                 advice::run_doctor(voter).text
             ),
         ),

@@ -28,7 +28,7 @@ fn configuration(profile: &Profile, room: Option<usize>) -> String {
     let candidates: String = (0..profile.candidates)
         .map(|n| format!(" \"n{n}\""))
         .collect();
-    let budget = (profile.lease * 11 / 10).as_millis();
+    let budget = (profile.lease * 11 / 8).as_micros().div_ceil(1000);
     let groups = (0..profile.groups).map(|n| {
         format!("group \"g{n}\" {{ candidates{candidates}; outage-budget \"{budget}ms\"; unit \"g{n}.service\"; }}\n")
     });

@@ -65,7 +65,11 @@ impl World {
                 .map(|(generation, to)| (generation, to == node))
                 .or(forgotten.map(|(_, it)| (it.copies.generation, true))),
             fence: self.has_fences.then(|| FenceConfig {
-                silence: lease / if votes { 4 } else { 2 },
+                silence: if votes {
+                    hotspare_core::Timetable::new(lease).pair_silence()
+                } else {
+                    lease / 2
+                },
                 delay: lease * u32::try_from(node).expect("small") / 8,
                 votes,
                 devices: NodeSet::from_nodes(

@@ -36,7 +36,7 @@ fn stopped_role_is_handed_over_or_released_with_retransmission() {
     }));
     assert_eq!(
         releases(&cluster),
-        [2500, 2600, 2700],
+        [2500, 2625, 2750],
         "a lost release costs a lease"
     );
 }
@@ -386,7 +386,7 @@ fn successor_retries_once_per_step_for_one_lease() {
     let asked = cluster.sent(B, |message| matches!(message, ToVoter::Renew { .. }));
     assert_eq!(
         asked,
-        (0..12).map(|step| 2000 + 100 * step).collect::<Vec<_>>()
+        (0..10).map(|step| 2000 + 125 * step).collect::<Vec<_>>()
     );
     cluster.run(20);
     assert_eq!(cluster.phase(B), PhaseName::Watching);

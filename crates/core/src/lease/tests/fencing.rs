@@ -6,6 +6,7 @@ use crate::ballot::Ballot;
 use crate::copies::NodeSet;
 use crate::lease::{Command, Event, FenceConfig, Input, Lease, LeaseConfig};
 use crate::message::{FenceProof, ToVoter};
+use crate::timetable::Timetable;
 use std::time::Duration;
 
 fn all() -> NodeSet {
@@ -350,7 +351,7 @@ fn time_to_fence(primaries: &[NodeId], offset: u64, survivor: NodeId) -> u64 {
         let mut group = VirtualCluster::new(&[*primary, other(*primary)], &[A, B], |config| {
             config.voters = vec![A, B];
             config.fence = Some(FenceConfig {
-                silence: LEASE / 4,
+                silence: Timetable::new(LEASE).pair_silence(),
                 delay: Duration::ZERO,
                 votes: true,
                 devices: all(),
@@ -378,12 +379,13 @@ fn time_to_fence(primaries: &[NodeId], offset: u64, survivor: NodeId) -> u64 {
 #[test]
 fn f6_one_node_of_a_pair_has_finished_fencing_before_the_other_starts() {
     let lease = u64::try_from(LEASE.as_millis()).unwrap();
+    let device = u64::try_from(Timetable::new(LEASE).step().as_millis()).unwrap() * 2;
     for primaries in [&[A][..], &[A, B], &[A, B, B]] {
         for offset in (0..lease / 3).step_by(17) {
             let [first, second] = [A, B].map(|node| time_to_fence(primaries, offset, node));
             let case = format!("{primaries:?} at {offset}: {first} and {second} ms");
-            assert!(first + lease / 6 < second, "{case}");
-            assert!(second + lease / 6 < lease * 11 / 10, "over budget: {case}");
+            assert!(first + device < second, "{case}");
+            assert!(second + device < lease * 11 / 8, "over budget: {case}");
         }
     }
 }
@@ -452,7 +454,7 @@ fn f3_fenced_peer_is_fenced_again_only_after_returning() {
 fn f3_what_is_agreed_on_with_a_proof_renews_the_lease() {
     let mut cluster = two();
     lose(&mut cluster, B);
-    cluster.run(520);
+    cluster.run(470);
     let before = cluster.published(A).unwrap().sent;
     cluster.input(
         A,
@@ -476,7 +478,7 @@ fn f3_what_is_agreed_on_with_a_proof_renews_the_lease() {
 fn f3_one_that_has_just_come_back_is_given_time_to_speak() {
     let mut cluster = two();
     lose(&mut cluster, B);
-    cluster.run(520);
+    cluster.run(470);
     let target = fence_actions(&cluster)[0].1;
     cluster.input(
         A,
@@ -542,7 +544,7 @@ fn f3_holder_fences_peer_voter_before_expiry() {
         let [(when, target)] = fired[..] else {
             panic!("{fired:?}")
         };
-        assert!((2500..2600).contains(&when), "at 5/12 of its lease: {when}");
+        assert!((2450..2550).contains(&when), "at its second retry: {when}");
         assert_eq!((target.node, target.incarnation.boot), (B, B.0));
         cluster.gates = false;
         cluster.input(A, Input::FenceEnded { target, proven });

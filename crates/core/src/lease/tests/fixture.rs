@@ -13,7 +13,7 @@ pub const A: NodeId = NodeId(1);
 pub const B: NodeId = NodeId(2);
 pub const C: NodeId = NodeId(3);
 pub const VOTERS: [NodeId; 3] = [NodeId(11), NodeId(12), NodeId(13)];
-/// A twelfth of it is 100 ms.
+/// Its renewal period is 200 ms, and a step is 125 ms.
 pub const LEASE: Duration = Duration::from_millis(1200);
 
 pub fn config(me: NodeId, candidates: &[NodeId]) -> LeaseConfig {

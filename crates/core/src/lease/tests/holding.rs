@@ -16,9 +16,12 @@ fn renewals(cluster: &VirtualCluster) -> Vec<u64> {
 }
 
 #[test]
-fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
+fn it_renews_every_sixth_of_the_lease_and_publishes_what_was_granted() {
     let cluster = VirtualCluster::led_by_a();
-    assert_eq!(renewals(&cluster), [400, 800, 1200, 1600, 2000]);
+    assert_eq!(
+        renewals(&cluster),
+        Vec::from_iter((200..=2000).step_by(200))
+    );
     let lease_term = cluster.published(A).unwrap();
     assert_eq!(
         (lease_term.sent, lease_term.lease, lease_term.held),
@@ -29,7 +32,7 @@ fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
 }
 
 #[test]
-fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
+fn without_answers_it_tries_on_the_grid_and_stops_believing_at_the_kill_deadline() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.gates = false;
     cluster.partitioned.insert(A);
@@ -39,10 +42,10 @@ fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
         .filter(|ms| *ms > 2000)
         .map(|ms| ms - 2000)
         .collect();
-    assert_eq!(tries, [400, 500, 600, 700, 800, 825, 850, 875]);
+    assert_eq!(tries, [200, 325, 450, 575, 700, 731, 762, 793]);
     assert_eq!(
         cluster.when(A, |event| matches!(event, Event::Lost { .. })),
-        Some(2900)
+        Some(2825)
     );
     let why = StopReason::NoMajority {
         answering: 3,
@@ -80,7 +83,7 @@ fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
         )
         .wake_at(at(won), None, false)
     };
-    for won in [1200, 1201, 1350, 1589] {
+    for won in [1400, 1401, 1550, 1587] {
         assert_eq!(renewed_at(won), at(1600).boot, "won at {won}");
     }
 }
@@ -104,7 +107,7 @@ fn a_renewal_has_one_turn_also_where_the_clocks_differ() {
         },
         early,
     );
-    assert_eq!(held.wake_at(early, None, false), at(2000).boot);
+    assert_eq!(held.wake_at(early, None, false), at(1800).boot);
 }
 
 #[test]
@@ -435,6 +438,9 @@ fn a_voter_that_was_promised_to_another_is_brought_back() {
         None,
     );
     cluster.voters.insert(VOTERS[0], voter);
+    cluster.partitioned.insert(A);
+    cluster.run(250);
+    cluster.partitioned.clear();
     cluster.run(1500);
     assert!(
         cluster
@@ -509,7 +515,7 @@ fn restarted(lease_term: LeaseTerm, ms: u64, emptied: bool) -> (Lease, Vec<Comma
 #[test]
 fn restart_resumes_only_a_running_term() {
     let lease_term = VirtualCluster::led_by_a().published(A).unwrap();
-    let (lease, commands) = restarted(lease_term, START + 2899, false);
+    let (lease, commands) = restarted(lease_term, START + 2824, false);
     assert_eq!(lease.status().phase, PhaseName::Held);
     assert!(lease.status().claimed && lease.status().role_up);
     assert!(commands.contains(&Command::Journal(Event::Readopted { epoch: Epoch(1) })));
@@ -520,11 +526,11 @@ fn restart_resumes_only_a_running_term() {
             ..lease_term
         }))
     };
-    let (lease, commands) = restarted(lease_term, START + 2900, false);
+    let (lease, commands) = restarted(lease_term, START + 2825, false);
     assert_eq!(
         lease.status().phase,
         PhaseName::Lost,
-        "nine twelfths of the lease are over"
+        "the kill deadline has passed"
     );
     assert!(over(&commands));
     let (lease, commands) = restarted(lease_term, START + 2100, true);

@@ -396,11 +396,11 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
     until_prepared(&mut cluster, B);
     let left = left(&cluster, B);
     assert!(
-        left <= LEASE * 5 / 24 && left > LEASE / 8,
+        left < LEASE - crate::timetable::Timetable::new(LEASE).kill() && left > LEASE / 8,
         "past the kill step, and early enough to be of use: {left:?}"
     );
     gate_comes(&mut cluster, B);
-    cluster.run(300);
+    cluster.run(350);
     assert_eq!(
         (cluster.primary_node(), cluster.status(B).epoch),
         (Some(B), Epoch(2))

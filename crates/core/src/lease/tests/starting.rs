@@ -358,3 +358,17 @@ fn no_bid_is_parked_in_the_way_of_a_proposal_that_one_voter_has_accepted_so_far(
     );
     assert_eq!(cluster.phase(B), PhaseName::Bidding);
 }
+
+#[test]
+fn a_parked_bidder_reads_the_voters_while_one_does_not_answer_its_bid() {
+    let mut cluster = VirtualCluster::led_by_a();
+    let reads_in_a_second = |cluster: &mut VirtualCluster| {
+        let count = |it: &VirtualCluster| it.sent(B, |message| *message == ToVoter::Read).len();
+        let before = count(cluster);
+        cluster.run(1000);
+        count(cluster) - before
+    };
+    assert_eq!(reads_in_a_second(&mut cluster), 0);
+    cluster.partitioned.insert(VOTERS[0]);
+    assert!(reads_in_a_second(&mut cluster) >= 4);
+}
