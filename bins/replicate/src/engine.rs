@@ -35,7 +35,7 @@ use crate::net::sockets::{Poll, WAKER};
 use crate::storage::crash_record::CrashRecord;
 use crate::storage::disk::{Disk, RING};
 use buffers::Buffers;
-use hotspare_backing::buffer::{Buffer, Shared};
+use hotspare_backing::buffer::{Buffer, Shared, is_zero};
 use hotspare_backing::job::Job;
 use hotspare_config::Config;
 use hotspare_core::{NodeId, Timestamp};
@@ -44,6 +44,7 @@ use hotspare_ipc::ControlRequest;
 use hotspare_ipc::calls::Call;
 use hotspare_ipc::page::LeaseWatch;
 use hotspare_volume::codec::Message;
+use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::{
     BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind,
 };
@@ -567,16 +568,20 @@ impl Engine {
                 what,
                 range,
                 durable,
+                sparse,
                 source,
             } => {
                 let bytes = self.buffers.get(source);
                 if let BufferId::Work(work) = source {
                     self.buffers.payloads.remove(&PayloadId(work));
                 }
+                // Without a block to discard, the write can use the ring.
+                let has_zeros = |bytes: &Shared| bytes.bytes().chunks(BLOCK as usize).any(is_zero);
                 Job::Write {
                     what,
                     range,
                     durable,
+                    sparse: sparse && self.disk.trims() && bytes.as_ref().is_some_and(has_zeros),
                     bytes,
                 }
             }

@@ -98,6 +98,12 @@ impl From<&[u8]> for Buffer {
     }
 }
 
+/// Returns whether `bytes` are all zero.
+pub fn is_zero(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; ALIGN] = [0; ALIGN];
+    bytes.chunks(ALIGN).all(|page| ZEROS.starts_with(page))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,10 +4,10 @@
 //! All I/O uses one open file, which holds the exclusive claim or file lock until its last request has completed, even
 //! if that request outlives a killed process.
 
-use crate::buffer::{ALIGN, Buffer};
+use crate::buffer::{ALIGN, Buffer, is_zero};
 use hotspare_daemon::block;
 use hotspare_os::prelude::*;
-use hotspare_volume::geometry::SECTOR;
+use hotspare_volume::geometry::{BLOCK, SECTOR};
 use hotspare_volume::sectors::LOGICAL_MAX;
 use hotspare_volume::{Range, SectorSizes};
 use nix::errno::Errno;
@@ -331,6 +331,24 @@ impl DirectFile {
         self.write_locked(range, bytes, durable)
     }
 
+    /// Writes `bytes`, but discards the blocks that hold only zeros. Adjacent ones share a request, because a thin volume
+    /// frees only whole chunks.
+    pub fn write_sparse(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
+        let zero_blocks = Vec::from_iter(bytes.chunks(BLOCK as usize).map(is_zero));
+        let mut at = range.at;
+        for run in zero_blocks.chunk_by(PartialEq::eq) {
+            let len = (run.len() as u64 * BLOCK).min(range.end() - at);
+            let part = Range { at, len };
+            if run[0] {
+                self.zero(part, true, durable)?;
+            } else {
+                self.write(part, &bytes[offset(range, at)..][..length(part)], durable)?;
+            }
+            at += len;
+        }
+        Ok(())
+    }
+
     /// Writes to a locked range, using read-modify-write for unaligned ends.
     fn write_locked(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
         let span = self.span(range);
@@ -455,7 +473,7 @@ impl DirectFile {
                 len: ZERO_CHUNK.min(range.end() - at),
             };
             let zeros = &zeros.bytes()[..length(segment)];
-            if self.read(segment)?.bytes() != zeros {
+            if !is_zero(self.read(segment)?.bytes()) {
                 self.write_aligned(at, zeros, false)?;
             }
         }

@@ -318,3 +318,19 @@ fn a_discard_keeps_the_space_of_a_preallocated_file() {
         );
     }
 }
+
+#[test]
+fn a_sparse_write_frees_its_blocks_of_zeros() {
+    let disk = Disk::new(4 * MIB, 512);
+    let direct = DirectFile::open(&disk.path).unwrap();
+    let whole = range(MIB, 8 * BLOCK + SECTOR);
+    direct.write(whole, &vec![7; length(whole)], true).unwrap();
+    let before = disk.allocated();
+
+    let mut bytes = vec![0; length(whole)];
+    bytes[3 * BLOCK as usize - 1] = 1;
+    bytes[8 * BLOCK as usize] = 2;
+    direct.write_sparse(whole, &bytes, true).unwrap();
+    assert!(direct.read(whole).unwrap().bytes() == bytes);
+    assert_eq!(before - disk.allocated(), 7 * BLOCK);
+}

@@ -19,6 +19,8 @@ pub enum Job {
         what: WriteKind,
         range: Range,
         durable: bool,
+        /// Blocks of zeros are discarded instead of written.
+        sparse: bool,
         bytes: Option<Shared>,
     },
     Flush,

@@ -98,6 +98,7 @@ impl Ring {
                 what: WriteKind::Data,
                 range,
                 durable,
+                sparse: false,
                 bytes: Some(bytes),
             } if disk.is_aligned(*range) && disk.try_lock(*range) => {
                 if !durable && range.len >= BULK_MIN {
@@ -338,6 +339,7 @@ mod tests {
                     id,
                     Job::Write {
                         what: WriteKind::Data,
+                        sparse: false,
                         range,
                         durable,
                         bytes
@@ -380,6 +382,7 @@ mod tests {
             let bytes = Some(Arc::new(Buffer::from(vec![id; length(id)].as_slice())));
             let job = Job::Write {
                 what: WriteKind::Data,
+                sparse: false,
                 range,
                 durable: false,
                 bytes,
@@ -430,6 +433,7 @@ mod tests {
             for id in 0..64 {
                 let job = Job::Write {
                     what: WriteKind::Data,
+                    sparse: false,
                     range: Range {
                         at: id << 17,
                         len: 128 << 10,
@@ -523,6 +527,7 @@ mod tests {
                             page,
                             Job::Write {
                                 what,
+                                sparse: false,
                                 range,
                                 durable: false,
                                 bytes,

@@ -9,10 +9,9 @@ use crate::storage::snapshot::{Snapshot, SnapshotReader};
 use crate::threads;
 use blake2::{Blake2s256, Digest};
 use hotspare_backing::backing::Backing;
-use hotspare_backing::buffer::Shared;
+use hotspare_backing::buffer::{Shared, is_zero};
 use hotspare_backing::job::Job;
 use hotspare_backing::ring::{Outcome, Ring};
-use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::{HOLE, Range, WriteKind};
 use std::collections::BTreeMap;
 use std::io;
@@ -250,7 +249,7 @@ fn run_worker(
             // A full resync mostly writes what the replica already has.
             let is_same = |old: &[u8]| match bytes {
                 Some(new) => old == new.bytes(),
-                None => old.iter().all(|byte| *byte == 0),
+                None => is_zero(old),
             };
             let mut saved = threads::lock(saved);
             if saved.needs(*range) && !backing.read(*range).is_ok_and(|old| is_same(old.bytes())) {
@@ -293,10 +292,9 @@ fn completion(backing: &Backing, id: u64, done: io::Result<Option<Shared>>) -> E
 
 /// Hashes some blocks. Unused blocks are common, and recognising them is much cheaper.
 fn digest(bytes: &[u8]) -> hotspare_volume::Digest {
-    static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
     static OF_ZEROS: Mutex<BTreeMap<usize, hotspare_volume::Digest>> = Mutex::new(BTreeMap::new());
     let hash = || Blake2s256::digest(bytes).into();
-    if bytes.chunks(ZEROS.len()).all(|block| block == ZEROS) {
+    if is_zero(bytes) {
         *threads::lock(&OF_ZEROS)
             .entry(bytes.len())
             .or_insert_with(hash)
@@ -312,10 +310,15 @@ fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
             what: WriteKind::Data,
             range,
             durable,
+            sparse,
             bytes,
         } => {
             let bytes = bytes.ok_or_else(|| io::Error::other("write request without payload"))?;
-            backing.disk().write(range, bytes.bytes(), durable)?;
+            if sparse {
+                backing.disk().write_sparse(range, bytes.bytes(), durable)?;
+            } else {
+                backing.disk().write(range, bytes.bytes(), durable)?;
+            }
         }
         Job::Write {
             what,

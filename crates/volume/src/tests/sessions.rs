@@ -350,3 +350,26 @@ fn discarded_blocks_are_not_resynced() {
         .filter(|sent| matches!(sent, ToReplica::Check { .. } | ToReplica::Copy { .. }));
     assert_eq!(resynced.count(), 1);
 }
+
+#[test]
+fn only_the_resync_of_an_inconsistent_replica_discards_zeros() {
+    for is_removed in [false, true] {
+        let mut harness = Harness::both();
+        harness.submit(write(1));
+        harness.disconnect();
+        if is_removed {
+            harness.run(2100);
+            harness.sets(1, &[A], &[A]);
+        }
+        harness.restart(B, harness.image(B));
+        harness.differing.insert((B, 0));
+        harness.tasks.clear();
+        harness.connect();
+        harness.submit(write(2));
+        let writes = harness.tasks.iter().filter_map(|task| match task {
+            (B, DiskTask::Write { sparse, .. }) => Some(*sparse),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(writes), [is_removed, false]);
+    }
+}
