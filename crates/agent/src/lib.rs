@@ -17,6 +17,7 @@ use configuration::{check, configure, install, open_ports, predict, with_draft};
 use hotspare_bus::jobs::{self, Job};
 use hotspare_cluster::{apply, switchover};
 use hotspare_config::PATH;
+use hotspare_daemon::block;
 use hotspare_daemon::say;
 use hotspare_daemon::{clusters, identity};
 use hotspare_footprint::application;
@@ -146,6 +147,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         Check { text } => NodeReply::problems(check(&text)?),
         Predict { text } => predict(&text).map(done)?,
         Predecessor => NodeReply::json(&predecessor::inspect()?),
+        DiskNames => NodeReply::json(&block::stable_names(block::STABLE_NAMES.as_ref())),
         Application { units, copies } => {
             let found = application::find(&units, copies, &LocalScope::read()?);
             NodeReply::json(&found.context(Exit::IoErr, "cannot inspect the services")?)

@@ -1,14 +1,17 @@
 //! Edits of the `volume` blocks in a configuration. Comments and formatting elsewhere are preserved.
 
 use crate::lines::{Line, parse_line, quoted_list};
+use crate::procedure::Cluster;
 use hotspare_config::{AbandonedGeneration, Group, Volume, quoted};
 use hotspare_daemon::shell_quote;
 use hotspare_node::edit::parse;
 use hotspare_os::paths::VOLUMES;
 use hotspare_os::prelude::*;
+use hotspare_remote::NodeRequest;
 use hotspare_ui::args::DataOptions;
 use hotspare_volume_steps::directories::{common_mount_point, data_directories};
 use kdl::{KdlDocument, KdlNode};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Appends `text` to a block, on a line of its own.
@@ -54,6 +57,70 @@ fn split_disk(disk: &str) -> (Option<&str>, &str) {
         .map_or((None, disk), |(node, path)| (Some(node), path))
 }
 
+/// Asks `nodes` for the persistent names of their disks if `--disk` is used.
+pub fn find_stable_names(cluster: &dyn Cluster, nodes: &[String], options: &mut DataOptions) {
+    for node in nodes.iter().filter(|_| !options.disk.is_empty()) {
+        options
+            .stable_names
+            .insert(node.clone(), stable_names(cluster, node));
+    }
+}
+
+/// Maps the kernel names of a node's disks to persistent ones. A standalone witness or an older release reports none.
+pub fn stable_names(cluster: &dyn Cluster, node: &str) -> BTreeMap<String, String> {
+    cluster
+        .node(node)
+        .json(&NodeRequest::DiskNames)
+        .unwrap_or_default()
+}
+
+fn stable_name<'a>(options: &'a DataOptions, node: &str, path: &str) -> Option<&'a String> {
+    options.stable_names.get(node)?.get(path)
+}
+
+/// Checks whether a value of `--disk` names a backing of `volume`.
+pub fn has_disk(volume: &Volume, options: &DataOptions, disk: &str) -> bool {
+    let (only, path) = split_disk(disk);
+    volume.backings.iter().any(|(node, backing)| {
+        let stable = stable_name(options, node, path);
+        only.is_none_or(|only| only == node)
+            && (backing.path == *path || stable.is_some_and(|it| backing.path == *it))
+    })
+}
+
+/// Renders the `backing` lines of a new volume. Kernel names can change at the next boot, so they are replaced.
+fn backing_lines(name: &str, candidates: &[String], options: &DataOptions) -> Vec<String> {
+    let given = Vec::from_iter(options.disk.iter().map(|disk| split_disk(disk)));
+    let mut lines = Vec::new();
+    let own_line = |node: &str, path: &str| {
+        let path = stable_name(options, node, path).map_or(path, String::as_str);
+        format!("backing {} node={}", quoted(path), quoted(node))
+    };
+    let mut has_default = false;
+    for (node, path) in &given {
+        if let Some(node) = node {
+            lines.push(own_line(node, path));
+            continue;
+        }
+        let (stable, others): (Vec<_>, Vec<_>) = candidates
+            .iter()
+            .filter(|node| given.iter().all(|(other, _)| *other != Some(node)))
+            .partition(|node| stable_name(options, node, path).is_some());
+        if stable.is_empty() || !others.is_empty() {
+            lines.push(format!("backing {}", quoted(path)));
+            has_default = true;
+        }
+        lines.extend(stable.iter().map(|node| own_line(node, path)));
+    }
+    if !has_default {
+        lines.insert(
+            0,
+            format!("backing {}", quoted(&format!("{VOLUMES}/{name}.img"))),
+        );
+    }
+    lines
+}
+
 /// Checks whether `volume` is a single file system whose data can be copied to local directories.
 pub fn is_plain(volume: &Volume) -> bool {
     let is_subvolume = volume
@@ -85,12 +152,7 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
     }
 
     if let Some((_, volume)) = config.volume(name) {
-        let has_disk = |disk: &String| {
-            let (node, path) = split_disk(disk);
-            volume.backings.iter().any(|(name, it)| {
-                node.is_none_or(|node| node == name) && it.path == Path::new(path)
-            })
-        };
+        let has_disk = |disk: &String| has_disk(volume, options, disk);
         // ext4 is the default, so it need not have been asked for.
         let has_format = |kind: &str| kind == options.format || options.format == "ext4";
         let mut settings = volume.mounts().flat_map(|it| &it.options);
@@ -133,20 +195,8 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         }
     }
 
-    let mut lines = Vec::new();
-    for disk in &options.disk {
-        lines.push(match split_disk(disk) {
-            (Some(node), path) => format!("backing {} node={}", quoted(path), quoted(node)),
-            (None, path) => format!("backing {}", quoted(path)),
-        });
-    }
-    if options.disk.iter().all(|disk| split_disk(disk).0.is_some()) {
-        lines.insert(
-            0,
-            format!("backing {}", quoted(&format!("{VOLUMES}/{name}.img"))),
-        );
-    }
-
+    let candidates = config.group(group).map_or(&[][..], |it| &it.candidates);
+    let mut lines = backing_lines(name, candidates, options);
     let root = if let [only] = directories[..] {
         only.into()
     } else {
@@ -407,6 +457,39 @@ mod tests {
         );
         assert_eq!(volume.backings["beta"].path, Path::new("/dev/sdc"));
         assert_eq!(volume.abandon.as_ref().unwrap().generation, 0xab);
+    }
+
+    #[test]
+    fn kernel_names_are_stored_as_stable_names_and_the_command_can_be_repeated() {
+        let stable = |node: &str| format!("/dev/disk/by-id/wwn-{node}");
+        for disks in [&["/dev/sdb"][..], &["/dev/sdb", "alpha=/dev/sdb"]] {
+            for named in [
+                &[][..],
+                &["alpha"],
+                &["beta"],
+                &["alpha", "beta", "witness"],
+            ] {
+                let mut options = options("/srv/log", disks);
+                let unresolved = add(TEXT, "default", "log", &options).unwrap();
+                for node in named {
+                    let names = [("/dev/sdb".into(), stable(node))];
+                    options.stable_names.insert((*node).into(), names.into());
+                }
+                let added = add(TEXT, "default", "log", &options).unwrap();
+                for (node, backing) in &parse(&added).unwrap().volume("log").unwrap().1.backings {
+                    let is_named = named.contains(&node.as_str());
+                    let expected = if is_named {
+                        stable(node)
+                    } else {
+                        "/dev/sdb".into()
+                    };
+                    assert_eq!(backing.path, expected);
+                }
+                for text in [added, unresolved] {
+                    assert_eq!(add(&text, "default", "log", &options).unwrap(), text);
+                }
+            }
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use hotspare_config::Config;
 use hotspare_os::{files, mounts};
 use rustix::fs::{AtFlags, CWD, StatxFlags, major, makedev, minor, statx};
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -80,6 +81,24 @@ fn use_by_process(pid: u32, device: u64) -> Option<DeviceUser> {
     })
 }
 
+/// The directory with the names that disks keep across reboots.
+pub const STABLE_NAMES: &str = "/dev/disk/by-id";
+
+/// Maps kernel names such as /dev/sdb to the best of their links in `directory`.
+pub fn stable_names(directory: &Path) -> BTreeMap<String, String> {
+    // The name of a physical volume comes from its content, which a replica overwrites.
+    let mut names = Vec::from_iter(files::names(directory).filter(|it| !it.starts_with("lvm-pv-")));
+    let is_worldwide = |name: &str| name.starts_with("wwn-") || name.starts_with("nvme-eui.");
+    // Later entries win. The longest name is the most specific one, for example with an NVMe namespace.
+    names.sort_by_key(|name| (is_worldwide(name), name.len(), name.clone()));
+    let entry = |name: &String| {
+        let link = directory.join(name);
+        let device = fs::canonicalize(&link).ok()?;
+        Some((device.to_str()?.into(), link.to_str()?.into()))
+    };
+    names.iter().filter_map(entry).collect()
+}
+
 /// The directory in which volume devices appear.
 const DEVICE_DIRECTORY: &str = "/dev/hotspare";
 
@@ -145,6 +164,32 @@ pub fn check_distinct_storage(config: &Config, me: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stable_name_identifies_the_disk_and_not_its_content() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        fs::create_dir(root.join("by-id")).unwrap();
+        for (link, device) in [
+            ("wwn-1", "sdb"),
+            ("ata-MODEL_SERIAL", "sdb"),
+            ("virtio-data", "vdb"),
+            ("lvm-pv-uuid-abcdef", "vdb"),
+            ("lvm-pv-uuid-ghijkl", "vdc"),
+        ] {
+            fs::write(root.join(device), "").unwrap();
+            std::os::unix::fs::symlink(format!("../{device}"), root.join("by-id").join(link))
+                .unwrap();
+        }
+        let path = |name: &str| root.join(name).display().to_string();
+        let expected = [("sdb", "by-id/wwn-1"), ("vdb", "by-id/virtio-data")];
+        assert_eq!(
+            stable_names(&root.join("by-id")),
+            expected
+                .map(|(device, link)| (path(device), path(link)))
+                .into()
+        );
+    }
 
     #[test]
     fn aliased_backing_paths_are_detected() {

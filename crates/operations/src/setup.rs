@@ -27,6 +27,7 @@ use hotspare_cluster::network::PortTest;
 use hotspare_cluster::procedure::{Cluster, SshCluster};
 use hotspare_cluster::quorum_disk::{DiskPlan, UNNAMED};
 use hotspare_cluster::refuse;
+use hotspare_cluster::volume_config::find_stable_names;
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::identity;
@@ -92,6 +93,7 @@ pub fn run(mut args: Setup) -> Result<Exit> {
     let mut scripts = options.preparation.scripts.iter();
     pair.allow_split |= pair.address_failover && scripts.any(|it| it.ends_with(".service"));
     cluster_name::choose(options, &mut all)?;
+    find_stable_names(&cluster, &options.args.nodes, &mut options.args.data);
 
     options
         .args

@@ -7,7 +7,7 @@ mod restore;
 
 use hotspare_cluster::procedure::{Cluster, Plan, SshCluster};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
-use hotspare_cluster::volume_add;
+use hotspare_cluster::{volume_add, volume_config};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::identity;
 use hotspare_node::active;
@@ -52,8 +52,35 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     }
 
     let cluster = SshCluster::default();
+    use_stable_names(&cluster, &config, &mut command);
     plan(&cluster, &active::text(), me, &command)?.execute(&cluster, confirmation)?;
     Ok(Exit::Done)
+}
+
+/// Makes the command store persistent names for the disks that it adds to the configuration.
+fn use_stable_names(cluster: &dyn Cluster, config: &Config, command: &mut VolumeCommand) {
+    match command {
+        VolumeCommand::Add { data, .. } => {
+            let nodes = Vec::from_iter(config.nodes.iter().map(|it| it.name.clone()));
+            volume_config::find_stable_names(cluster, &nodes, data);
+        }
+        VolumeCommand::ReplaceDisk {
+            volume,
+            node,
+            disk: Some(disk),
+            ..
+        } => {
+            let current = config
+                .volume(volume)
+                .and_then(|(_, it)| it.backings.get(node));
+            if current.is_some_and(|it| it.path != *disk)
+                && let Some(stable) = volume_config::stable_names(cluster, node).remove(disk)
+            {
+                *disk = stable;
+            }
+        }
+        _ => {}
+    }
 }
 
 fn back_up(

@@ -43,6 +43,8 @@ pub enum NodeRequest {
     Key,
     /// Returns a [`super::adoption::Predecessor`]. Read-only.
     Predecessor,
+    /// Returns a map from the kernel names of disks to names that persist across reboots. Read-only.
+    DiskNames,
     /// Returns the [`super::footprint::Application`] with these units, whose files may be copied. Read-only.
     Application {
         units: Vec<String>,

@@ -2,16 +2,88 @@
 
 use super::adopt;
 use hotspare_backing::backing::Backing;
-use hotspare_backing::{fingerprint, length};
+use hotspare_backing::{fingerprint, length, offline};
 use hotspare_config::{BackingConfig, Config, Group, Node, Volume};
 use hotspare_core::NodeId;
+use hotspare_daemon::block;
+use hotspare_os::files;
 use hotspare_os::prelude::*;
 use hotspare_volume::history::History;
 use hotspare_volume::layout::{self, MetadataError, Superblock};
 use std::io;
+use std::path::{Path, PathBuf};
 
 /// Returns the backing, and its superblock with the sequence number.
 pub fn open(
+    config: &Config,
+    group: &Group,
+    spec: &Volume,
+    me: &Node,
+    place: &BackingConfig,
+) -> Result<(Backing, u64, Superblock)> {
+    open_replica(config, group, spec, me, place).map_err(|failure| {
+        let is_device = place.path.starts_with("/dev");
+        match is_device
+            .then(|| find_elsewhere(spec, me.id, place, local_disks()))
+            .flatten()
+        {
+            Some(disk) => renamed_disk_error(failure.exit, &spec.name, &place.path, &disk),
+            None => failure,
+        }
+    })
+}
+
+/// Lists the block devices that can hold a replica, by their stable names where they have one.
+fn local_disks() -> impl Iterator<Item = PathBuf> {
+    let mut stable = block::stable_names(block::STABLE_NAMES.as_ref());
+    // Reading a volume's own device or a drive for removable media could block.
+    let is_disk = |name: &String| {
+        !["nbd", "ublk", "sr", "fd"]
+            .iter()
+            .any(|it| name.starts_with(it))
+    };
+    files::names("/sys/class/block")
+        .filter(is_disk)
+        .map(move |name| {
+            let path = format!("/dev/{name}");
+            stable.remove(&path).unwrap_or(path).into()
+        })
+}
+
+/// Returns the one of `disks` that holds this node's replica, unless the configured disk does.
+fn find_elsewhere(
+    volume: &Volume,
+    me: NodeId,
+    place: &BackingConfig,
+    mut disks: impl Iterator<Item = PathBuf>,
+) -> Option<PathBuf> {
+    let has_replica = |path: &PathBuf| {
+        let place = BackingConfig {
+            path: path.clone(),
+            ..place.clone()
+        };
+        matches!(offline::superblock(&place, &volume.name), Ok(Some(it)) if (it.volume, it.node) == (volume.id, me))
+    };
+    if has_replica(&place.path) {
+        None
+    } else {
+        disks.find(has_replica)
+    }
+}
+
+fn renamed_disk_error(exit: Exit, volume: &str, configured: &Path, found: &Path) -> Failure {
+    let found = found.display();
+    let message = format!(
+        "{} does not hold this node's replica of {volume}, but {found} does",
+        configured.display()
+    );
+    Failure::new(exit, message).help(format!(
+        "If the disks have changed names, do not replace or erase either. Set this node's `backing` to \"{found}\", \
+         apply it with `hotspare push --force` (on NixOS, deploy it), and restart hotspare-replicate@{volume}."
+    ))
+}
+
+fn open_replica(
     config: &Config,
     group: &Group,
     spec: &Volume,
@@ -300,6 +372,45 @@ mod tests {
             "a later generation"
         );
         assert!(!takes(&config(""), "alpha", |_| {}));
+    }
+
+    #[test]
+    fn a_replica_is_found_after_two_disks_have_swapped_names() {
+        let text = include_str!("../../../../kdl-examples/volume.kdl");
+        let config = Config::parse("volume.kdl", text).unwrap();
+        let volume = config.volume("data").unwrap().1;
+        let dir = tempfile::tempdir().unwrap();
+        let disks = ["blank", "beta", "alpha", "copy"].map(|name| dir.path().join(name));
+        for (path, owner) in disks
+            .iter()
+            .zip([None, Some("beta"), Some("alpha"), Some("alpha")])
+        {
+            std::fs::File::create(path)
+                .unwrap()
+                .set_len(4 << 20)
+                .unwrap();
+            let Some(owner) = owner.map(NodeId::from_name) else {
+                continue;
+            };
+            let backing = Backing::open(&internal_metadata(path)).unwrap();
+            let peers = [NodeId::default(); PEERS_MAX];
+            let content = offline::new_superblock(&backing, volume.id, owner, peers, true);
+            backing.write_all(0, &content).unwrap();
+        }
+        let find = |node, configured: &Path| {
+            let place = internal_metadata(configured);
+            find_elsewhere(
+                volume,
+                NodeId::from_name(node),
+                &place,
+                disks.iter().cloned(),
+            )
+        };
+        for configured in [&disks[0], &disks[1], &dir.path().join("missing")] {
+            assert_eq!(find("alpha", configured).as_ref(), Some(&disks[2]));
+        }
+        assert_eq!(find("alpha", &disks[3]), None, "the name is right");
+        assert_eq!(find("gamma", &disks[0]), None, "the disk is gone");
     }
 
     #[test]

@@ -242,8 +242,9 @@ fn choose_volume(config: &Config, name: &str, options: &DataOptions) -> (String,
     }
     // The repeated command still names the disks of the existing volumes.
     data.disk.retain(|disk| {
-        let mut backings = volumes.iter().flat_map(|it| it.backings.values());
-        !backings.any(|it| disk.rsplit('=').next() == it.path.to_str())
+        !volumes
+            .iter()
+            .any(|it| volume_config::has_disk(it, options, disk))
     });
     let stem = if config.groups[0].name == name {
         VOLUME

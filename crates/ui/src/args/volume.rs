@@ -2,6 +2,7 @@
 
 use super::GroupOption;
 use clap::{Args, Subcommand};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub const FORWARDED_VOLUME_COMMANDS: &str = "\
@@ -145,6 +146,9 @@ pub struct DataOptions {
     /// Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes].
     #[arg(long, value_name = "[NODE=]PATH", requires = "data")]
     pub disk: Vec<String>,
+    /// For each node, the persistent names of its disks by their kernel names.
+    #[arg(skip)]
+    pub stable_names: BTreeMap<String, BTreeMap<String, String>>,
     /// Size of a new backing file, for example 20G [default: a third of the free space up to 16G, or twice the data].
     #[arg(long, value_parser = parse_size, requires = "data")]
     pub size: Option<u64>,
