@@ -1,6 +1,7 @@
 //! Unit tests with two replicas, A and B, on a lossless network. Disks complete immediately unless a test stalls them.
 
 mod asynchronous;
+mod cold_writes;
 mod degrade;
 mod growth;
 mod past;
@@ -128,6 +129,8 @@ struct Harness {
     /// A node whose metadata writes are stalled, with their IDs.
     metadata: Option<(NodeId, Vec<u64>)>,
     stalled_tasks: VecDeque<(NodeId, u64, DiskTask)>,
+    /// If set, all disk tasks and metadata writes are collected here instead of being completed.
+    collected: Option<Vec<(NodeId, Command)>>,
     /// Nodes whose disk tasks and metadata writes fail.
     failing: BTreeSet<NodeId>,
     /// Blocks cannot be saved.
@@ -158,6 +161,7 @@ impl Harness {
             stalled: BTreeSet::new(),
             metadata: None,
             stalled_tasks: VecDeque::new(),
+            collected: None,
             failing: BTreeSet::new(),
             disk_is_full: false,
             differing: BTreeSet::new(),
@@ -210,6 +214,9 @@ impl Harness {
     fn execute(&mut self, node: NodeId, command: Command) {
         let ok = !self.failing.contains(&node);
         match command {
+            Command::Disk { .. } | Command::Meta { .. } if let Some(all) = &mut self.collected => {
+                all.push((node, command))
+            }
             Command::Disk { id, task } => {
                 self.tasks.push((node, task));
                 if self.stalled.contains(&node) {
