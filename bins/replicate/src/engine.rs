@@ -386,6 +386,7 @@ impl Engine {
             EngineEvent::Connected {
                 peer,
                 session,
+                accepts_intents,
                 connection,
             } => {
                 let session = SessionId(session);
@@ -406,6 +407,7 @@ impl Engine {
                 self.handle(Input::Connected {
                     peer,
                     session: session.0,
+                    accepts_intents,
                 });
                 if let Err(error) = watched {
                     self.on_connection_closed(peer, session, &error);

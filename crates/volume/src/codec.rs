@@ -88,6 +88,11 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
             w.u64(range.len);
             w.bool(*durable);
         }
+        ToReplica::Intent { range } => {
+            w.u8(kind::INTENT);
+            w.u64(range.at);
+            w.u64(range.len);
+        }
         ToReplica::Copy { copy, last, range } => {
             w.u8(kind::COPY);
             [*copy, *last, range.at, range.len]
@@ -311,10 +316,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                     });
                 }
             };
-            let range = Range {
-                at: r.u64()?,
-                len: r.u64()?,
-            };
+            let range = read_range(&mut r)?;
             ToReplica::Write {
                 number,
                 what,
@@ -322,15 +324,15 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 durable: r.bool()?,
             }
         }
+        kind::INTENT => ToReplica::Intent {
+            range: read_range(&mut r)?,
+        },
         kind::COPY => {
             let [copy, last] = [r.u64()?, r.u64()?];
             ToReplica::Copy {
                 copy,
                 last,
-                range: Range {
-                    at: r.u64()?,
-                    len: r.u64()?,
-                },
+                range: read_range(&mut r)?,
             }
         }
         kind::FLUSH => ToReplica::Flush { flush: r.u64()? },
@@ -343,13 +345,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
         }
         kind::GROW => ToReplica::Grow { size: r.u64()? },
         kind::CHECK => {
-            let (check, range) = (
-                r.u64()?,
-                Range {
-                    at: r.u64()?,
-                    len: r.u64()?,
-                },
-            );
+            let (check, range) = (r.u64()?, read_range(&mut r)?);
             ToReplica::Check {
                 check,
                 range,
@@ -373,6 +369,13 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     } else {
         Err(Malformed::Trailing(r.0.len()))
     }
+}
+
+fn read_range(r: &mut Reader<'_>) -> Result<Range, Malformed> {
+    Ok(Range {
+        at: r.u64()?,
+        len: r.u64()?,
+    })
 }
 
 fn read_sectors(r: &mut Reader<'_>) -> Result<SectorSizes, Malformed> {
@@ -621,6 +624,7 @@ mod tests {
                 last,
                 range
             }),
+            range().prop_map(|range| ToReplica::Intent { range }),
             any::<u64>().prop_map(|flush| ToReplica::Flush { flush }),
             any::<u64>().prop_map(|size| ToReplica::Grow { size }),
             (any::<u64>(), durable()).prop_map(|(at, durable)| ToReplica::Join { at, durable }),

@@ -95,6 +95,7 @@ fn messages_from_the_primary() {
             },
             "hello",
         ),
+        ("x20 4096 5", ToReplica::Intent { range }, ""),
         ("x04 1", ToReplica::Flush { flush: 1 }, ""),
         (
             "x05 1 9 x02 5 6 7 8",

@@ -26,6 +26,7 @@ pub struct PeerFeatures(u8);
 
 impl PeerFeatures {
     const AES: u8 = 4;
+    const INTENTS: u8 = 64;
     /// Stale replica detection (1), sector sizes (2), checks for holes (8), reports of retained writes (16) and data
     /// without checksums (32).
     const REQUIRED: u8 = 1 | 2 | 8 | 16 | 32;
@@ -39,7 +40,13 @@ impl PeerFeatures {
         let aes = std::arch::is_aarch64_feature_detected!("aes");
         #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
         let aes = false;
-        PeerFeatures(Self::REQUIRED | if aes { Self::AES } else { 0 })
+        PeerFeatures(Self::REQUIRED | Self::INTENTS | if aes { Self::AES } else { 0 })
+    }
+
+    /// Returns whether the peer knows the message that announces a write intent.
+    #[must_use]
+    pub fn accepts_intents(self) -> bool {
+        self.0 & Self::INTENTS != 0
     }
 
     /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
@@ -254,6 +261,16 @@ mod tests {
                 Err(StreamError::Outdated)
             );
         }
+    }
+
+    #[test]
+    fn announced_intents_are_optional() {
+        assert!(PeerFeatures::local().accepts_intents());
+        assert!(
+            !PeerFeatures::from_record(&[0, 63])
+                .unwrap()
+                .accepts_intents()
+        );
     }
 
     #[test]

@@ -240,6 +240,7 @@ fn hand_over(
     network.sender.send(EngineEvent::Connected {
         peer,
         session,
+        accepts_intents: features.accepts_intents(),
         connection: Box::new(connection),
     })
 }

@@ -26,6 +26,7 @@ pub enum EngineEvent {
     Connected {
         peer: NodeId,
         session: u64,
+        accepts_intents: bool,
         connection: Box<PeerConnection>,
     },
     /// The connection to `peer` is about to move to another link, for this reason if the old one is bad.

@@ -27,3 +27,6 @@ pub const RESTARTING: u8 = 24;
 pub const FLUSHED_WITH_HISTORY: u8 = 25;
 pub const JOINED_WITH_HISTORY: u8 = 26;
 pub const RETAINED: u8 = 27;
+
+// To a replica that has announced the feature.
+pub const INTENT: u8 = 32;

@@ -116,10 +116,52 @@ fn write_randomly(depth: u64) -> (u64, Cost) {
 #[test]
 fn the_cost_of_a_cold_write() {
     let mut harness = large_pair();
-    assert_eq!(cost_of(&mut harness, write(1)), cost(5, 1, 1, 0));
+    assert_eq!(cost_of(&mut harness, write(1)), cost(3, 1, 1, 0));
     assert_eq!(cost_of(&mut harness, flush(2)), cost(1, 0, 0, 1));
     assert_eq!(cost_of(&mut harness, write(3)), cost(1, 0, 0, 0), "hot");
-    assert_eq!(cost_of(&mut large_pair(), fua(1)), cost(5, 1, 1, 0));
+    assert_eq!(cost_of(&mut large_pair(), fua(1)), cost(3, 1, 1, 0));
+}
+
+#[test]
+fn a_peer_of_an_older_release_sets_its_intent_when_the_write_arrives() {
+    let mut harness = large_pair();
+    harness.collected = None;
+    harness.accepts_intents = false;
+    harness.connect();
+    harness.collected = Some(Vec::new());
+    assert_eq!(cost_of(&mut harness, write(1)).rounds, 5);
+    assert!(
+        !harness
+            .sent
+            .iter()
+            .any(|it| matches!(it, ToReplica::Intent { .. }))
+    );
+}
+
+#[test]
+fn an_intent_without_a_write_cools_and_an_invalid_one_is_ignored() {
+    let mut harness = Harness::both();
+    let at_risk = |harness: &Harness| harness.copies[&B].status().crash_resync_bytes;
+    for (range, expected) in [
+        (range(0, 0), 0),
+        (range(SIZE, 512), 0),
+        (range(0, 512), SIZE),
+    ] {
+        let message = ToReplica::Intent { range };
+        let session = harness.session;
+        harness.input(
+            B,
+            Input::FromPrimary {
+                peer: A,
+                session,
+                message,
+                bytes: 0,
+            },
+        );
+        assert_eq!(at_risk(&harness), expected);
+    }
+    harness.run(6100);
+    assert_eq!(at_risk(&harness), 0);
 }
 
 #[test]

@@ -124,6 +124,7 @@ struct Harness {
     copies: BTreeMap<NodeId, Volume>,
     session: u64,
     connected: bool,
+    accepts_intents: bool,
     /// Nodes whose disk tasks are stalled until [`Harness::release`]. Metadata is not affected.
     stalled: BTreeSet<NodeId>,
     /// A node whose metadata writes are stalled, with their IDs.
@@ -158,6 +159,7 @@ impl Harness {
             copies: BTreeMap::from([(A, a), (B, b)]),
             session: 0,
             connected: false,
+            accepts_intents: true,
             stalled: BTreeSet::new(),
             metadata: None,
             stalled_tasks: VecDeque::new(),
@@ -319,8 +321,14 @@ impl Harness {
         self.session += 1;
         self.connected = true;
         let session = self.session;
-        self.feed(A, Input::Connected { peer: B, session }); // Notify both before delivering messages.
-        self.input(B, Input::Connected { peer: A, session });
+        let accepts_intents = self.accepts_intents;
+        let connected = |peer| Input::Connected {
+            peer,
+            session,
+            accepts_intents,
+        };
+        self.feed(A, connected(B)); // Notify both before delivering messages.
+        self.input(B, connected(A));
     }
 
     fn disconnect(&mut self) {

@@ -134,8 +134,15 @@ fn the_intent_is_durable_before_the_write_is_issued() {
     };
     handle(Input::Tick);
     let commands = handle(Input::Request(write(1)));
-    let [Command::Meta { id, .. }] = commands[..] else {
-        panic!("expected only the intent, got {commands:?}")
+    let [
+        Command::ToReplica {
+            message: ToReplica::Intent { .. },
+            ..
+        },
+        Command::Meta { id, .. },
+    ] = commands[..]
+    else {
+        panic!("expected only the intent, got {} commands", commands.len())
     };
     let commands = handle(Input::Done { id, ok: false });
     let again = commands.iter().find_map(|command| match command {

@@ -27,6 +27,7 @@ fn answer(b: Volume, message: ToReplica) -> Vec<ToPrimary> {
         Input::Connected {
             peer: A,
             session: 9,
+            accepts_intents: true,
         },
     );
     let mut reported = Vec::new();
@@ -251,6 +252,7 @@ fn unknown_nodes_and_old_sessions_are_ignored() {
         Input::Connected {
             peer: NodeId(99),
             session: 50,
+            accepts_intents: true,
         },
     );
     assert_eq!(

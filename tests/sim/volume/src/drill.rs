@@ -219,6 +219,11 @@ fn seeded() -> Vec<(
             "a replica's write does not wait for its intent",
         ),
         (
+            F::IntentToOldPeer,
+            "R4",
+            "an intent is announced to a peer that does not know the message",
+        ),
+        (
             F::ClearedWhenAcked,
             "R4",
             "dirty bits are cleared on acknowledgement, without a flush",

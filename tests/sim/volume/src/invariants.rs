@@ -15,6 +15,7 @@
 //! | `samples_are_true` | A disk matches the samples in its metadata unless one of them was restored. | R11 |
 //! | `no_false_alarm` | No replica saves its version unless a disk was restored. | R14 |
 //! | `nothing_shrinks` | The visible size never decreases. | docs/volumes.md |
+//! | `messages_are_known` | A peer of an older release receives no message that it cannot decode. | R4 |
 //! | `completed_once` | A request completes once. | |
 //! | `sealed_is_silent` | No request completes after I/O has been fenced. | R10 |
 //! | `heals` | After the faults end, a primary serves and all replicas are in sync. | I8 |

@@ -6,6 +6,11 @@ use crate::world::{MS, Message, SimEvent, World, id, pair};
 use hotspare_volume::Input;
 use hotspare_volume::message::ToReplica;
 
+/// Every fourth session is with an older release, as during a rolling upgrade.
+fn accepts_intents(session: u64) -> bool {
+    !session.is_multiple_of(4)
+}
+
 impl World {
     pub(crate) fn send(
         &mut self,
@@ -16,6 +21,13 @@ impl World {
     ) {
         if self.sessions.get(&pair(from, to)) != Some(&session) {
             return;
+        }
+        if matches!(message, Message::Replica(ToReplica::Intent { .. })) {
+            assert!(
+                accepts_intents(session),
+                "messages_are_known: node {to} cannot decode {message:?}"
+            );
+            self.stats.intents += 1;
         }
         let boots = (self.nodes[from].boot, self.nodes[to].boot);
         let arrival = (self.now + self.delay()).max(
@@ -98,6 +110,7 @@ impl World {
             Input::Connected {
                 peer: id(other),
                 session,
+                accepts_intents: accepts_intents(session),
             },
         );
         self.handle(
@@ -105,6 +118,7 @@ impl World {
             Input::Connected {
                 peer: id(one),
                 session,
+                accepts_intents: accepts_intents(session),
             },
         );
     }

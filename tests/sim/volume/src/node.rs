@@ -297,6 +297,7 @@ impl World {
             this.disk.power_cut(&mut self.rng, &under_way);
             for (at, bytes) in metas {
                 this.disk.tear_meta(&mut self.rng, at, &bytes);
+                self.stats.torn += 1;
             }
             self.stats.power_cuts += 1;
             self.ledger.lost_power(node, self.now);

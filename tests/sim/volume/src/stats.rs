@@ -20,6 +20,10 @@ pub struct Stats {
     pub hangs: u64,
     pub lease_terms: u64,
     pub writes: u64,
+    /// Intents that were announced to a standby.
+    pub intents: u64,
+    /// Metadata writes that a power failure interrupted.
+    pub torn: u64,
     pub flushes: u64,
     pub joins: u64,
     pub drops: u64,
@@ -47,6 +51,8 @@ impl Stats {
         self.hangs += other.hangs;
         self.lease_terms += other.lease_terms;
         self.writes += other.writes;
+        self.intents += other.intents;
+        self.torn += other.torn;
         self.flushes += other.flushes;
         self.joins += other.joins;
         self.drops += other.drops;
@@ -73,6 +79,8 @@ impl std::fmt::Display for Stats {
             hangs,
             lease_terms,
             writes,
+            intents,
+            torn,
             flushes,
             joins,
             drops,
@@ -88,7 +96,7 @@ impl std::fmt::Display for Stats {
         )?;
         write!(
             f,
-            "writes {writes}, flushes {flushes}, joins {joins}, drops {drops}, growths {growths}, lag limits exceeded {left_behind}, blocks to resync {copied}, compared {compared}, "
+            "writes {writes}, intents announced {intents}, torn metadata writes {torn}, flushes {flushes}, joins {joins}, drops {drops}, growths {growths}, lag limits exceeded {left_behind}, blocks to resync {copied}, compared {compared}, "
         )?;
         write!(f, "events {events}, hours {}", seconds / 3600)
     }
