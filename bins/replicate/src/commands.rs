@@ -253,14 +253,17 @@ pub fn stall(volume: &str, seconds: u64) -> Result<Exit> {
 pub fn resize(volume: &Volume, confirmation: Confirmation) -> Result<Exit> {
     let name = &volume.name;
     let before = query(name)?;
-    if confirmation.dry_run {
-        confirmation.proceeds(before.room > before.bytes, &format!("grow volume {name}"));
+    // A standby refuses the request.
+    let may_grow = before.room > before.bytes || before.role == "replica";
+    if !confirmation.proceeds(
+        may_grow,
+        &format!("grow volume {name} to the size of its backings"),
+    ) {
         return Ok(Exit::Done);
     }
     let what = "all replicas to confirm the new size";
     match call(name, &EngineRequest::Resize, what, Some(RESIZE_TIMEOUT))? {
         EngineReply::Resized { bytes } => {
-            outcome::note_change(bytes != before.bytes);
             say!("volume {name}: resized to {bytes} bytes on all replicas");
 
             if let Some(key) = &volume.stack.key_file {

@@ -57,6 +57,8 @@ pub struct Plan {
     pub subject: Option<String>,
     /// A rollback leaves the note, because it does not undo everything.
     pub keeps_note: bool,
+    /// The steps would change nothing, unless an earlier run was interrupted.
+    pub is_repeat: bool,
     /// Shown before the confirmation.
     pub summary: String,
     /// Shown after the last step.

@@ -233,6 +233,8 @@ pub enum Subcause {
     AddressConflict = 1,
     /// The replica works, but is outdated.
     OutOfSync = 2,
+    /// `hotspare volume repair` has stopped the services.
+    Repair = 3,
     /// A subcause that this release does not know.
     #[serde(other)]
     Other = 255,

@@ -6,9 +6,10 @@ use hotspare_daemon::say;
 use hotspare_ipc::{ControlRequest, GroupStatus, Role};
 use hotspare_node::control::{call, group_status, into_result};
 use hotspare_os::{prelude::*, wait};
+use hotspare_remote::interrupts;
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::args::Confirmation;
-use hotspare_wire::CandidateCondition::Stopping;
+use hotspare_wire::CandidateCondition::{Incomplete, Stopping};
 use std::time::{Duration, Instant};
 
 /// How long the other candidates may take to follow, apart from stopping services and waiting for a lease.
@@ -34,13 +35,28 @@ pub fn start(name: &str, confirmation: Confirmation) -> Result<Exit> {
         "{name} is down, although `hotspare stop` has not stopped it",
         help = "For the cause, run: hotspare status"
     );
-    if confirmation.proceeds(group.is_stopped, &format!("start {name}")) {
-        return start_and_wait(&group);
+    // During a pause, a primary keeps a group whose units have failed or were stopped.
+    let running = group.holder.clone().filter(|_| !group.is_stopped);
+    let is_broken = match running.map(|primary| await_services(name, primary)) {
+        Some(Ok(_)) => is_incomplete(name),
+        Some(Err(failure)) if failure.exit != Exit::No => return Err(failure),
+        outcome => outcome.is_some(),
+    };
+    if is_broken {
+        return restart(name, confirmation);
     }
-    match group.holder.filter(|_| !group.is_stopped) {
-        Some(primary) => await_services(name, primary),
-        None => Ok(Exit::Done),
+    match confirmation.proceeds(group.is_stopped, &format!("start {name}")) {
+        true => start_and_wait(&group),
+        false => Ok(Exit::Done),
     }
+}
+
+fn is_incomplete(name: &str) -> bool {
+    Snapshot::collect().is_ok_and(|snapshot| {
+        let states = snapshot.groups();
+        let mut states = states.iter().filter(|it| it.group.name == name);
+        states.any(|it| it.with(Incomplete).next().is_some())
+    })
 }
 
 pub fn restart(name: &str, confirmation: Confirmation) -> Result<Exit> {
@@ -51,6 +67,7 @@ pub fn restart(name: &str, confirmation: Confirmation) -> Result<Exit> {
     if !confirmation.proceeds(true, &format!("restart {name}")) {
         return Ok(Exit::Done);
     }
+    interrupts::defer(); // The group would otherwise stay stopped.
     stop_and_wait(&group)?;
     start_and_wait(&group)
 }
@@ -77,6 +94,7 @@ fn status(name: &str) -> Result<GroupStatus> {
         "this node has no quorum",
         help = "Run: hotspare status"
     );
+    crate::storage_maintenance::ensure_no_repair(Some(&group.name))?;
     Ok(group)
 }
 
@@ -126,6 +144,7 @@ fn start_and_wait(group: &GroupStatus) -> Result<Exit> {
     let name = &group.name;
     let lease = Duration::from_millis(group.lease_ms);
     let holder = || group_status(name)?.holder;
+    interrupts::defer(); // The group would otherwise stay paused.
     request_pause(Some(name), true)?;
     request_stop(name, false)?;
     let is_expected = group.paused || group.holder.is_some();
@@ -137,6 +156,9 @@ fn start_and_wait(group: &GroupStatus) -> Result<Exit> {
     let mut primary = wait::poll(head_start, 50, holder, Option::is_some);
     if !group.paused {
         request_pause(Some(name), false)?;
+    }
+    interrupts::deliver();
+    if !group.paused {
         primary = wait::poll(FOLLOW_TIME * 3 + lease, 50, holder, Option::is_some);
     }
 

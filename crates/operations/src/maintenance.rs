@@ -76,7 +76,7 @@ pub fn leave(confirmation: Confirmation) -> Result<Exit> {
     let is_out = Path::new(OUT_FILE).exists();
     let node = hotspare_node::node::config_and_name().map_or("this node".into(), |it| it.1);
     let proceeds = confirmation.proceeds(is_out, &format!("end the maintenance of {node}"));
-    if !confirmation.dry_run {
+    if !confirmation.dry_run && !hotspare_node::node::is_witness() {
         clear_maintenance()?;
     }
     if proceeds {

@@ -11,7 +11,7 @@ use hotspare_ui::{args::Confirmation, outcome};
 use std::time::Duration;
 
 /// How long the other candidates may take to report a change.
-const REPORT_TIME: Duration = Duration::from_secs(2);
+pub(crate) const REPORT_TIME: Duration = Duration::from_secs(2);
 /// The time for the candidates' synced writes, in addition to the rounds of messages.
 const PIN_MARGIN: Duration = Duration::from_secs(10);
 
@@ -27,6 +27,9 @@ pub fn set_paused(group: Option<&String>, on: bool, confirmation: Confirmation) 
     };
     if let Some(name) = group.filter(|_| groups.is_empty()) {
         fail!(Usage, "there is no group \"{name}\"");
+    }
+    if !on {
+        crate::storage_maintenance::ensure_no_repair(group)?;
     }
 
     outcome::note_change(is_change);

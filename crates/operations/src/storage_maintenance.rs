@@ -3,7 +3,7 @@
 //! The node stays primary, so writes are replicated and the lease still excludes other writers. A flag file makes
 //! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
 
-use crate::pause::request_pause;
+use crate::pause::{REPORT_TIME, request_pause};
 use hotspare_bus::Unit;
 use hotspare_bus::jobs::Job;
 use hotspare_config::Group;
@@ -12,8 +12,9 @@ use hotspare_ipc::unfinished::repair_path;
 use hotspare_ipc::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::call;
 use hotspare_node::node;
-use hotspare_os::atomic_file;
 use hotspare_os::prelude::*;
+use hotspare_os::{atomic_file, wait};
+use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::args::Confirmation;
 use std::path::{Path, PathBuf};
 
@@ -44,7 +45,22 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
 
     let flag = read_flag(group);
     let owns_pause = flag.as_deref() == Some(RESUME);
+    let is_running = self::flag(group).exists();
+    if !is_running {
+        ensure_no_repair(Some(&group.name))?; // It would run on another node.
+    }
     if on {
+        let name = &group.name;
+        let is_stopped = status
+            .groups
+            .iter()
+            .any(|it| it.name == *name && it.is_stopped);
+        ensure!(
+            !is_stopped,
+            No,
+            "cannot repair {name} while it is stopped, because only a primary has the volume",
+            help = "First run: hotspare start {name}"
+        );
         let plan = format!(
             "The services, addresses and mounts of group {} will stop until the repair is done.\n\
              {} will be its primary, and its failover will be paused.\n",
@@ -57,6 +73,7 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
                 .any(|it| it.name == group.name && it.paused);
             enter(group, was_paused, owns_pause)?;
         }
+        hotspare_ui::outcome::set("changed", !is_running);
     } else if confirmation.proceeds(flag.is_some(), &format!("end a repair of {}", group.name)) {
         leave(group, owns_pause)?;
         if is_pinned(&status) {
@@ -66,9 +83,31 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
         } else if owns_pause {
             request_pause(Some(&group.name), false)?;
         }
+        // The next command of a script must not find the old report.
+        let _ = wait::until(REPORT_TIME, 100, || {
+            ensure_no_repair(Some(&group.name)).is_ok()
+        });
         say!("{} has left storage maintenance mode", group.name);
     }
     Ok(Exit::Done)
+}
+
+/// Fails if the group `only`, or else any group, is being repaired.
+pub(crate) fn ensure_no_repair(only: Option<&String>) -> Result {
+    for state in Snapshot::collect()?.groups() {
+        let name = &state.group.name;
+        if let Some(node) = state
+            .repairing_node()
+            .filter(|_| only.is_none_or(|it| it == name))
+        {
+            fail!(
+                No,
+                "group {name} is being repaired",
+                help = "First run on {node}: hotspare volume repair --done {name}"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether an operator has asked for a pin. It shares the pause, so resuming would end it.

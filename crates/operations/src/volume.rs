@@ -13,6 +13,7 @@ use hotspare_daemon::identity;
 use hotspare_node::active;
 use hotspare_node::edit::parse;
 use hotspare_os::prelude::*;
+use hotspare_remote::{Hosts, Ssh};
 use hotspare_ui::args::{Confirmation, VolumeCommand};
 use hotspare_volume_steps::{backup, backup_series};
 use std::path::Path;
@@ -53,7 +54,12 @@ pub fn run(mut command: VolumeCommand) -> Result<Exit> {
 
     let cluster = SshCluster::default();
     use_stable_names(&cluster, &config, &mut command);
-    plan(&cluster, &active::text(), me, &command)?.execute(&cluster, confirmation)?;
+    let plan = plan(&cluster, &active::text(), me, &command)?;
+    if plan.is_repeat && !plan.subject.as_ref().is_some_and(|it| Ssh.has_note(it)) {
+        confirmation.proceeds(false, "change the volume");
+    } else {
+        plan.execute(&cluster, confirmation)?;
+    }
     Ok(Exit::Done)
 }
 

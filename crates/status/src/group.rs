@@ -142,6 +142,14 @@ impl<'a> GroupState<'a> {
         self.with(Primary).chain(self.with(Incomplete)).next()
     }
 
+    /// Returns the node on which `hotspare volume repair` has stopped the services.
+    pub fn repairing_node(&self) -> Option<&String> {
+        let node = self
+            .primary()
+            .filter(|it| it.has_subcause(Subcause::Repair));
+        node.map(|it| &it.name)
+    }
+
     /// Returns the standbys that would accept a switchover, which a pause alone does not prevent.
     pub fn switchover_targets(&self) -> impl Iterator<Item = &CandidateState> {
         let only_waits = |it: &CandidateState| it.paused && it.faults().len() == 1;

@@ -516,7 +516,7 @@ pub struct Setup {
     /// that pause.
     #[arg(long, value_name = "DURATION")]
     pub outage_budget: Option<String>,
-    /// Cluster name [default: the name of the first unit].
+    /// Cluster name [default: the first unit that is not a database].
     #[arg(long, value_name = "TEXT")]
     pub name: Option<String>,
     #[command(flatten)]

@@ -42,6 +42,7 @@ fn subcause(code: u8) -> Option<Subcause> {
         0 => None,
         1 => Some(Subcause::AddressConflict),
         2 => Some(Subcause::OutOfSync),
+        3 => Some(Subcause::Repair),
         _ => Some(Subcause::Other),
     }
 }

@@ -62,11 +62,24 @@ with subtest("it starts and restarts on its last primary"):
     t.assertNotEqual(invocations(alpha, "job"), before)
     alpha.succeed("hotspare status --wait 60s", timeout=90)
 
+with subtest("a start repairs a paused group whose restart has failed, and a restart outlasts Ctrl-C"):
+    alpha.succeed("hotspare pause default; echo 'bad;' > /etc/nginx/conf.d/bad.conf")
+    t.assertIn("hotspare resume default", alpha.fail("hotspare status"))
+    alpha.fail("hotspare restart")
+    alpha.succeed("rm /etc/nginx/conf.d/bad.conf")
+    t.assertTrue(changes(beta, "start"))
+    t.assertEqual(runs_on("nginx"), ["alpha"])
+    alpha.succeed("hotspare resume default", "hotspare status --wait 90s", timeout=120)
+    alpha.execute("timeout -s INT 0.3 hotspare restart tasks")
+    alpha.wait_for_unit("job.service")
+    alpha.succeed("hotspare status --wait 60s", timeout=90)
+
 with subtest("out and back take another node's name"):
     change_once(witness, "out beta")
     t.assertIn("no standby can take over", alpha.fail("hotspare out --dry-run 2>&1"))
     beta.succeed("test -e /var/lib/hotspare/out")
     change_once(alpha, "back beta")
+    t.assertFalse(changes(alpha, "back witness"))
     t.assertIn("no node gamma", alpha.fail("hotspare out gamma 2>&1"))
     alpha.succeed("hotspare status --wait 60s", timeout=90)
 

@@ -74,6 +74,16 @@ with subtest("a scheduled image restores the data, also of a stopped group"):
     t.assertEqual(beta.succeed("cat /var/lib/wiki/page"), "precious\n")
     beta.succeed("hotspare status --wait", timeout=330)
 
+with subtest("a volume that fills its disks needs no growth"):
+    t.assertIn('{"changed":false}', alpha.succeed("hotspare volume grow --yes --json"))
+
+with subtest("a repair excludes the commands that would start the service or a failover"):
+    t.assertEqual([json.loads(beta.succeed("hotspare volume repair --yes --json 2>/dev/null"))["changed"] for _ in range(2)], [True, False])
+    alpha.wait_until_succeeds("(hotspare status || true) | grep 'run on beta: hotspare volume repair --done default'")
+    for command in ("resume", "start", "restart", "volume repair --done"):
+        t.assertIn("is being repaired", alpha.fail(f"hotspare {command} 2>&1"))
+    beta.succeed("hotspare volume repair --done", "hotspare status --wait", timeout=330)
+
 with subtest("a new directory is tried at once"):
     alpha.succeed("mkdir /var/backups/full; mount -t tmpfs -o size=256k full /var/backups/full")
     beta.succeed(f"sed -i 's|{DIRECTORY}|/var/backups/full|' {CONFIG}", "hotspare push --yes")

@@ -26,7 +26,7 @@ pid = alpha.get_unit_property("writer.service", "MainPID")
 size = status(alpha)["bytes"]
 
 with subtest("nothing has become larger: that is said, and where it is asked on the standby as well"):
-    refused(alpha, "has no spare capacity; enlarge its backing")
+    t.assertIn('{"changed":false}', alpha.succeed("hotspare-replicate resize data --json"))
     refused(beta, "is not the primary")
 
 with subtest("one backing is larger: its metadata is found again and moves, and the other copy is named"):

@@ -243,7 +243,10 @@ impl GroupDriver {
 
         let markers = &self.markers;
         if let Some(text) = &markers.maintenance {
-            reasons.push(Reason::new(Cause::UnitStopped, text));
+            reasons.push(
+                Reason::new(Cause::UnitStopped, text)
+                    .with_subcause(hotspare_core::eligibility::Subcause::Repair),
+            );
         } else if status.phase == PhaseName::Held {
             reasons.extend(self.stopped_units());
         }

@@ -23,16 +23,23 @@ pub fn complete_addition(args: &mut Setup) -> Result {
     let config = hotspare_node::node::config()
         .context(Exit::Usage, "this host is not in a cluster")
         .help("To create one, name all its nodes: hotspare setup NODE... --unit UNIT")?;
-    let nodes = config
-        .active_nodes()
-        .map(|it| it.ssh.as_ref().unwrap_or(&it.name));
-    args.nodes = nodes.cloned().collect();
+    for node in config.active_nodes() {
+        let destination = node.ssh.as_ref().unwrap_or(&node.name);
+        args.nodes.push(destination.clone());
+        if config.groups_of(&node.name).all(Group::is_lock) && !args.all_candidates {
+            args.witnesses.push(destination.clone());
+        }
+    }
 
     let services = Vec::from_iter(config.groups.iter().filter(|it| !it.is_lock()));
     let group = match (&args.group.group, &services[..]) {
         (Some(name), _) => config.group(name),
         (None, [only]) => Some(*only),
-        (None, _) => fail!(Usage, "name the group with --group"),
+        (None, _) => Some(
+            config
+                .group("default")
+                .context(Exit::Usage, "name the group with --group")?,
+        ),
     };
     if let Some(group) = group {
         args.group.group = Some(group.name.clone());

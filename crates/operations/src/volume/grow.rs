@@ -1,5 +1,6 @@
 //! `hotspare volume grow`: enlarge the backings, the volume and its file system while the service runs.
 
+use hotspare_backing::backing::data_bytes;
 use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::{Line, group_blocks};
 use hotspare_cluster::procedure::{Cluster, Plan};
@@ -65,6 +66,7 @@ pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>)
         .min();
     let mut plan = Plan::default();
     plan.subject = Some(format!("{name}.size"));
+    plan.is_repeat = smallest.is_some_and(|it| size <= smallest && data_bytes(it) <= before);
     plan.summary = format!(
         "Volume {name} ({}) will grow to fill {}. The service keeps running. A volume cannot shrink again.\n",
         bytes(before),

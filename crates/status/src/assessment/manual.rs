@@ -31,13 +31,22 @@ pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> 
         .explain(advice::missing_voters(config, state, &missing))
         .advise(["start the other voters, which ends the pin"]);
     }
+    let name = &state.group.name;
+    let services = config.groups.iter().filter(|it| !it.is_lock());
+    let action = match state.repairing_node() {
+        Some(node) => {
+            format!("when the repair is done, run on {node}: hotspare volume repair --done {name}")
+        }
+        None if services.count() > 1 && !is_pinned => format!("hotspare resume {name}"),
+        None => "hotspare resume".into(),
+    };
     finding!(
         Paused,
         "{}, {mode} automatic failover is paused",
         state.runs_on()
     )
     .explain(advice::missing_voters(config, state, &missing))
-    .advise(["hotspare resume"])
+    .advise([action])
 }
 
 /// Adds the takeover to the advice for an outage, if this node waits for one that it does not hear.
