@@ -48,7 +48,7 @@ let
     )) (inventory.concrete ++ inventory.startedAtBoot)
     ++ topology.concatLocalGroups (name: group: groups.${name}.derived.units ++ group.services);
 
-  # crates/state/src/locations.rs describes the fields.
+  # crates/nixos-state/src/locations.rs describes the fields.
   plan = pkgs.writeText "hotspare-locations.json" (
     builtins.toJSON {
       inherit directories;

@@ -64,7 +64,7 @@ let
         ) inventory.tmpfiles
       );
 
-  # crates/state/src/spec.rs describes the fields.
+  # crates/nixos-state/src/spec.rs describes the fields.
   specOf =
     name: group:
     let

@@ -44,8 +44,8 @@ const IO_APIS: [&str; 7] = [
 ];
 /// The libraries, from the bottom up. Each may use only those before it.
 const LIBRARIES: &str = "core volume wire config address os ipc daemon reachability prober \
-    backing voter-store protocol units bus ui node checks remote volume-steps state status footprint cluster converge drill \
-    unit-jobs agent operations";
+    backing voter-store remote-protocol units bus ui local-node checks remote volume-steps nixos-state status footprint \
+    rollout converge drill unit-jobs remote-server cluster-commands";
 /// Programs that must work without D-Bus.
 const WITHOUT_BUS: [&str; 3] = ["bins/arbiter", "bins/gate", "bins/generator"];
 

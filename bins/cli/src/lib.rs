@@ -10,16 +10,16 @@ mod relay;
 use commands::{
     check, doctor, events, explain, health, install, keygen, push, timeline, volume, what_if,
 };
-use hotspare_cluster::distribute::RolloutOptions;
-use hotspare_cluster::impact;
-use hotspare_daemon::{print, run};
-use hotspare_node::node;
-use hotspare_operations::{
+use hotspare_cluster_commands::{
     drift, force, groups, maintenance, members, pause, rehearse, rotate_key, setup,
     storage_maintenance, voters,
 };
+use hotspare_daemon::{print, run};
+use hotspare_local_node::node;
 use hotspare_os::prelude::*;
 use hotspare_remote::Ssh;
+use hotspare_rollout::distribute::RolloutOptions;
+use hotspare_rollout::impact;
 use hotspare_status::{metrics, notify, views};
 use hotspare_ui::args::{Args, Command, Confirmation, Explain, VolumeCommand};
 use hotspare_ui::outcome;
@@ -114,7 +114,7 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
             confirmation,
         } => install::install(files, remove, confirmation),
         Command::Node { fault } if !fault.is_empty() => hotspare_drill::inject::run(&fault),
-        Command::Node { .. } => hotspare_agent::serve(),
+        Command::Node { .. } => hotspare_remote_server::serve(),
         Command::Drill(args) => hotspare_drill::drill(&args),
         Command::Drift(args) => drift::run(args),
         Command::Rehearse(args) => rehearse::run(&args),
@@ -151,7 +151,7 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
             file,
             ..
         } => impact::predict(&file, hotspare_daemon::admission::Origin::Apply),
-        Command::Apply { no_reload, .. } => hotspare_cluster::apply::check_and_apply(!no_reload),
+        Command::Apply { no_reload, .. } => hotspare_rollout::apply::check_and_apply(!no_reload),
         Command::Force(args) => force::run(&args),
         Command::Doctor {
             config,
@@ -176,7 +176,7 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Volume {
             command: Some(command),
             ..
-        } => hotspare_operations::volume::run(command),
+        } => hotspare_cluster_commands::volume::run(command),
         Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
         Command::Pause {
             pin: true,
@@ -193,7 +193,7 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
             confirmation,
             ..
         } => pause::set_paused(group.as_ref(), false, confirmation),
-        Command::Dismiss(confirmation) => hotspare_cluster::unfinished::dismiss(confirmation),
+        Command::Dismiss(confirmation) => hotspare_rollout::unfinished::dismiss(confirmation),
         Command::Out { check: true, .. } => maintenance::check_quorum(),
         Command::Out { confirmation, .. } => maintenance::enter(confirmation),
         Command::Back { confirmation, .. } => maintenance::leave(confirmation),
@@ -222,7 +222,7 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Converge { group: None } => hotspare_converge::serve(),
         Command::Converge { group: Some(group) } => hotspare_converge::step::run(&group),
         Command::Export { confirmation } => hotspare_converge::export::run(confirmation),
-        Command::State { arguments } => hotspare_state::run(&arguments),
+        Command::State { arguments } => hotspare_nixos_state::run(&arguments),
         Command::Keep => keep::keep(),
         Command::Hostname(command) => hotspare_unit_jobs::hostname::run(command),
         Command::Explain {

@@ -1,6 +1,6 @@
 //! Completes a command with its group or volume, so that the only one needs no name.
 
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_os::prelude::*;
 use hotspare_ui::args::{Command, GroupOption, VolumeCommand, WhatIf};
 use std::ffi::OsString;

@@ -1,10 +1,10 @@
 //! Runs the command on another node over SSH, if it concerns that node or a group that this one does not have.
 
 use hotspare_daemon::{print, print_error};
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_os::prelude::*;
-use hotspare_protocol::{CommandOutput, RELAYED};
 use hotspare_remote::{Node, NodeRequest, login};
+use hotspare_remote_protocol::{CommandOutput, RELAYED};
 use hotspare_ui::args::{Command, GroupCommand, VolumeCommand};
 
 /// Returns the nodes that can run `command` in place of this one.

@@ -17,9 +17,9 @@ use hotspare_footprint::{
 };
 use hotspare_ipc::health::runs_here;
 use hotspare_ipc::{ControlReply, ControlRequest, gate_files, moves};
-use hotspare_node::control;
+use hotspare_local_node::control;
 use hotspare_os::paths;
-use hotspare_protocol::footprint::{Entries, Footprint};
+use hotspare_remote_protocol::footprint::{Entries, Footprint};
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -178,7 +178,7 @@ impl GroupMonitor {
     }
 
     fn find(&mut self, group: &Group, me: &str, round: &Round) -> io::Result<Findings> {
-        if let Some(config) = hotspare_node::node::config().filter(|_| self.is_primary) {
+        if let Some(config) = hotspare_local_node::node::config().filter(|_| self.is_primary) {
             self.databases.refresh(&config, group)?;
             self.databases.sample(&group.name)?;
         }

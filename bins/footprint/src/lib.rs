@@ -36,8 +36,8 @@ fn install(name: &str, is_job: bool) -> Result<Exit> {
     let result = if is_job {
         sandbox::serve(name)
     } else {
-        let config =
-            hotspare_node::node::config().context(Exit::Config, "cannot load the configuration")?;
+        let config = hotspare_local_node::node::config()
+            .context(Exit::Config, "cannot load the configuration")?;
         let group = config
             .group(name)
             .context(Exit::Config, format!("there is no group {name}"))?;
@@ -48,7 +48,7 @@ fn install(name: &str, is_job: bool) -> Result<Exit> {
 
 /// Returns when the configuration, the packages and the NixOS system last changed.
 fn last_changes() -> [Option<SystemTime>; 3] {
-    let config = hotspare_node::generations::last_activation();
+    let config = hotspare_local_node::generations::last_activation();
     let system = std::fs::symlink_metadata("/run/current-system").and_then(|it| it.modified());
     let packages = hotspare_footprint::versions::last_change();
     [config, packages, system.ok()]
@@ -62,7 +62,7 @@ fn monitor(every: Duration) -> Result<Exit> {
         // A request that arrives during this round needs another one.
         let is_requested = request.exists();
         let changes = last_changes();
-        let here = hotspare_node::node::config_and_name();
+        let here = hotspare_local_node::node::config_and_name();
         let me = here.as_ref().map_or("", |(_, me)| me);
         let groups: Vec<_> = here
             .iter()

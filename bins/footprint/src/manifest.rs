@@ -4,7 +4,7 @@
 //! A page has the manifest's digest (8 bytes), its own index (2) and the number of pages (2), then a part of the JSON.
 
 use hotspare_footprint::files::{MISSING, add_roots, digest, fingerprint};
-use hotspare_protocol::footprint::{Accepted, Entries, Roots, Versions};
+use hotspare_remote_protocol::footprint::{Accepted, Entries, Roots, Versions};
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,7 +145,7 @@ impl Assembler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_protocol::footprint::{Content, Entry};
+    use hotspare_remote_protocol::footprint::{Content, Entry};
 
     fn entries(files: std::ops::Range<u32>, digest: u64) -> Entries {
         let entry = Entry {

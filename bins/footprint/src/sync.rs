@@ -16,7 +16,7 @@ use hotspare_daemon::shell_quote;
 use hotspare_footprint::copy::merge::Paths;
 use hotspare_footprint::copy::sandbox::{self, Lock};
 use hotspare_footprint::load;
-use hotspare_protocol::footprint::Entry;
+use hotspare_remote_protocol::footprint::Entry;
 use hotspare_volume_steps::scope::LocalScope;
 pub use local::change_time;
 use local::{LocalFiles, SETTLE_TIME};

@@ -82,7 +82,7 @@ impl Watcher {
         let reader = watcher.clone();
         std::thread::spawn(move || {
             loop {
-                reader.read_batch(hotspare_node::slice::group_of);
+                reader.read_batch(hotspare_local_node::slice::group_of);
                 std::thread::sleep(PAUSE);
             }
         });

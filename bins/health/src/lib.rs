@@ -15,7 +15,7 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::say_error;
 use hotspare_daemon::{Priority, identity, journal, message_id};
 use hotspare_ipc::health::{Finding, Grade, read, start_findings};
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_os::{atomic_file, paths, prelude::*};
 use hysteresis::Hysteresis;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 use hotspare_config::Group;
 use hotspare_daemon::foreign_mounts::MountTable;
 use hotspare_ipc::health::Finding;
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_units::mounts::with_devices;
 use std::collections::BTreeSet;
 use std::path::Path;

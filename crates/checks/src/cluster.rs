@@ -6,8 +6,8 @@ use hotspare_config::{Config, Node};
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::status::voter::{ClusterStatus, VotingState};
 use hotspare_ipc::{ControlReply, ControlRequest, FenceStatus};
-use hotspare_node::active::{self, drift, last_applied};
-use hotspare_node::control;
+use hotspare_local_node::active::{self, drift, last_applied};
+use hotspare_local_node::control;
 use hotspare_os::systemctl;
 
 pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
@@ -173,7 +173,7 @@ pub fn reachable(report: &mut Report) {
 /// Warns of each voter that is `unreachable` or cannot vote.
 fn explain_voters(unreachable: &[&str], report: &mut Report) {
     let arbiter = active::voter_status();
-    let config = hotspare_node::node::config();
+    let config = hotspare_local_node::node::config();
     if let (Some(config), Some(own)) = (&config, &arbiter) {
         for text in disk_problems(config, own, unreachable) {
             report.warn("voter", text);
@@ -238,7 +238,7 @@ pub fn same_config(config: &Config, report: &mut Report) {
                 "configuration",
                 format!(
                     "differs on {names}; {}",
-                    hotspare_node::active::sync_advice()
+                    hotspare_local_node::active::sync_advice()
                 ),
             );
         }

@@ -2,7 +2,7 @@
 
 use hotspare_config::{Config, limits};
 use hotspare_daemon::identity;
-use hotspare_node::active;
+use hotspare_local_node::active;
 use hotspare_os::prelude::*;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

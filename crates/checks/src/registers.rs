@@ -5,7 +5,7 @@ use hotspare_config::Config;
 use hotspare_core::joining::JoinStage;
 use hotspare_ipc::NodeStatus;
 use hotspare_ipc::status::voter::{ClusterStatus, VoterGroup, VotingState};
-use hotspare_node::{active, control};
+use hotspare_local_node::{active, control};
 use hotspare_os::paths::ARBITER_STATE;
 
 const SECTION: &str = "\"The voters wait for each other\" in troubleshooting.md";

@@ -83,7 +83,7 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
         );
     }
 
-    match hotspare_node::control::volume_status(name) {
+    match hotspare_local_node::control::volume_status(name) {
         Err(failure) if failure.exit == Exit::NoPerm => {
             report.warn(
                 "volume",
@@ -99,7 +99,9 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
         ),
         Ok(mut status) => {
             // Without a primary, the replicas do not compare themselves.
-            if hotspare_node::control::group_status(&status.group).is_some_and(|it| it.is_stopped) {
+            if hotspare_local_node::control::group_status(&status.group)
+                .is_some_and(|it| it.is_stopped)
+            {
                 status.copies.retain(|it| !it.connected);
             }
             check_replicas(config, volume, &status, report)

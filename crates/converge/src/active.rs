@@ -6,8 +6,8 @@ use hotspare_config::{Config, Group, PATH, Volume, decode, derived_lines};
 use hotspare_daemon::{active_config, renumbering};
 use hotspare_ipc::deployment::{self, Deployed};
 use hotspare_ipc::gate_files::open_file;
-use hotspare_node::generations::{Generation, last_activation};
-use hotspare_node::units::is_running;
+use hotspare_local_node::generations::{Generation, last_activation};
+use hotspare_local_node::units::is_running;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 

@@ -1,10 +1,10 @@
 //! The local side of a group's new bind mounts: their data and their users.
 
-use hotspare_cluster::machine;
 use hotspare_config::parts::{Parts, other_state_directory};
 use hotspare_config::{BindMount, Group};
+use hotspare_nixos_state::Spec;
 use hotspare_os::{mounts, process};
-use hotspare_state::Spec;
+use hotspare_rollout::machine;
 use hotspare_units::unit_files::UnitFiles;
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,7 @@ pub fn exists(bind: &BindMount) -> bool {
 /// Returns the local directory that the mount would hide, if it has data.
 pub fn local_data(bind: &BindMount, spec: Option<&Spec>) -> Option<PathBuf> {
     paths(&bind.mount.mount_point)
-        .find(|path| !path.is_symlink() && hotspare_state::has_data(path, spec))
+        .find(|path| !path.is_symlink() && hotspare_nixos_state::has_data(path, spec))
 }
 
 /// Returns the services among `units` that use the directory. If that is unknown, all of them count, unless the

@@ -6,8 +6,8 @@ use hotspare_config::{Group, Mount};
 use hotspare_daemon::say;
 use hotspare_ipc::deployment::{self, establish};
 use hotspare_ipc::{ControlRequest, mount_point};
-use hotspare_node::units::running_with_dependents;
-use hotspare_node::{control, edit, node};
+use hotspare_local_node::units::running_with_dependents;
+use hotspare_local_node::{control, edit, node};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, wait};
 use hotspare_ui::args::Confirmation;
@@ -69,7 +69,7 @@ pub fn run(Confirmation { dry_run, yes }: Confirmation) -> Result<Exit> {
             "The volume still has the data. To start the group again, run: {UNDO}"
         ))?;
     }
-    hotspare_cluster::retire::release_units(&Vec::from_iter(&groups))?;
+    hotspare_rollout::retire::release_units(&Vec::from_iter(&groups))?;
     say!("The data is on {me}. Disable hotspare on all nodes now, and the services on all others.");
     say!("To keep the cluster instead, run: {UNDO}");
     Ok(Exit::Done)
@@ -136,7 +136,7 @@ fn export(group: &Group) -> Result {
     for mount in places(group).filter(|mount| binds.iter().all(|it| it.mount != **mount)) {
         replace(&mount.mount_point)?;
     }
-    hotspare_state::forget_locations(&Vec::from_iter(
+    hotspare_nixos_state::forget_locations(&Vec::from_iter(
         group.mounts().map(|it| it.mount_point.clone()),
     ))?;
     jobs::daemon_reload()

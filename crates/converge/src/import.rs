@@ -4,11 +4,11 @@ use crate::directories::{count, is_mounted, local_data, usage};
 use hotspare_config::{BindMount, digest};
 use hotspare_daemon::say;
 use hotspare_ipc::gate_files::file;
-use hotspare_node::node;
+use hotspare_local_node::node;
+use hotspare_nixos_state::{Import, Spec};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process};
-use hotspare_protocol::volume::CopyPass;
-use hotspare_state::{Import, Spec};
+use hotspare_remote_protocol::volume::CopyPass;
 use hotspare_volume_steps::{DirectoryCopy, ensure_free_space, ensure_rsync, keep_mounts_private};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,7 +48,7 @@ impl<'a> Imports<'a> {
     fn discard(&self) -> Result {
         let _ = std::fs::remove_dir_all(scratch(self.group));
         let mut roots = self.binds.iter().map(|it| &it.parent.mount_point);
-        roots.try_for_each(|root| hotspare_state::discard_imports(root.as_ref()))
+        roots.try_for_each(|root| hotspare_nixos_state::discard_imports(root.as_ref()))
     }
 
     fn check(&self) -> Result {

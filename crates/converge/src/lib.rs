@@ -30,7 +30,7 @@ mod voters;
 use active::Active;
 use hotspare_bus::{Publisher, config1, jobs};
 use hotspare_daemon::say_error;
-use hotspare_node::{control, node};
+use hotspare_local_node::{control, node};
 use hotspare_os::files;
 use hotspare_os::prelude::*;
 use std::time::Duration;

@@ -6,7 +6,6 @@ use crate::is_switching;
 use crate::monitor::Monitor;
 use crate::trial::{PROOF_TIME, WATCH_TIME};
 use hotspare_bus::config1::Config1;
-use hotspare_cluster::{apply, impact, machine};
 use hotspare_config::PATH;
 use hotspare_core::heartbeat::Health;
 use hotspare_daemon::admission::Origin;
@@ -15,9 +14,10 @@ use hotspare_daemon::{Priority, active_config, journal, message_id, say_error};
 use hotspare_ipc::activation::{Progress, Published, Rejection};
 use hotspare_ipc::status::links::{self, LinkStatus};
 use hotspare_ipc::{GroupStatus, NodeStatus};
-use hotspare_node::generations::{self, Generation, Lock};
-use hotspare_node::{control, revisions};
+use hotspare_local_node::generations::{self, Generation, Lock};
+use hotspare_local_node::{control, revisions};
 use hotspare_os::prelude::*;
+use hotspare_rollout::{apply, impact, machine};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -84,8 +84,8 @@ impl Owner {
     pub fn properties(&self) -> Option<Config1> {
         let active = self.active.as_ref()?;
         let is_file = |it: &Rejection| {
-            let file =
-                hotspare_node::active::file_text().and_then(|it| active_config::settings_of(&it));
+            let file = hotspare_local_node::active::file_text()
+                .and_then(|it| active_config::settings_of(&it));
             file == Some(it.settings) && it.settings != active.config.settings
         };
         let progress = match &self.published.progress {
@@ -208,7 +208,7 @@ impl Owner {
         if heard.is_empty() {
             return Ok(());
         }
-        let Some((_, me)) = hotspare_node::node::config_and_name() else {
+        let Some((_, me)) = hotspare_local_node::node::config_and_name() else {
             return Ok(());
         };
         self.refresh(&me);
@@ -305,7 +305,7 @@ fn commit(lock: &Lock, active: &Active) -> Result {
         return lock.commit();
     }
     let has_stragglers = || {
-        let voter = hotspare_node::active::voter_status();
+        let voter = hotspare_local_node::active::voter_status();
         voter.is_some_and(|it| !it.config_differs.is_empty())
     };
     if active.age() < DIFFERENCE_TIME || has_stragglers() {

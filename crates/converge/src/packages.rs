@@ -1,9 +1,9 @@
 //! Follows the versions of a group's Debian packages, so that an older one does not start on newer data.
 
 use hotspare_footprint::versions;
-use hotspare_node::node;
+use hotspare_local_node::node;
+use hotspare_nixos_state::Spec;
 use hotspare_os::known_services::format_version;
-use hotspare_state::Spec;
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::BTreeSet;
 use std::time::SystemTime;

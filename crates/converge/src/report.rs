@@ -3,7 +3,7 @@
 use crate::agreement::Stance;
 use hotspare_config::{Config, Group, digest};
 use hotspare_ipc::activation::Progress as State;
-use hotspare_state::Manifest;
+use hotspare_nixos_state::Manifest;
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

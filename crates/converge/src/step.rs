@@ -15,8 +15,8 @@ use hotspare_daemon::reload::RELOAD;
 use hotspare_daemon::{Priority, journal, message_id};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
-use hotspare_node::control;
-use hotspare_node::units::{needs_stop, running_with_dependents};
+use hotspare_local_node::control;
+use hotspare_local_node::units::{needs_stop, running_with_dependents};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, unit_block, wait};
 use hotspare_units::membership::{self, MemberKind};
@@ -163,7 +163,7 @@ struct Step {
 
 impl Step {
     fn new(name: &str, plan: Plan) -> Result<Step> {
-        let config = hotspare_node::edit::parse(&plan.text)?;
+        let config = hotspare_local_node::edit::parse(&plan.text)?;
         let (before, after) = deployment::running(name)
             .zip(config.group(name))
             .context(Exit::No, "the group no longer runs here")?;

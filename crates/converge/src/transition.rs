@@ -97,7 +97,7 @@ impl Transition {
 mod tests {
     use super::*;
     use hotspare_config::Config;
-    use hotspare_node::active::needs_new_term;
+    use hotspare_local_node::active::needs_new_term;
 
     fn group(lines: &str) -> Group {
         let head = include_str!("../../../kdl-examples/three-node.kdl");

@@ -7,7 +7,7 @@ use hotspare_config::parts::{self, Parts};
 use hotspare_ipc::ControlRequest;
 use hotspare_ipc::deployment::Deployed;
 use hotspare_ipc::gate_files::file;
-use hotspare_node::control;
+use hotspare_local_node::control;
 use hotspare_os::{files, prelude::*};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

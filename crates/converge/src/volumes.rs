@@ -4,16 +4,16 @@
 use crate::report::hash;
 use hotspare_backing::{length, offline};
 use hotspare_bus::jobs::Job;
-use hotspare_cluster::machine::can_mount;
 use hotspare_config::{AbandonedGeneration, Config, Group, PATH, Volume};
 use hotspare_daemon::{active_config, say};
 use hotspare_ipc::{Client, ControlReply, ControlRequest};
-use hotspare_node::revisions::RevisionStore;
-use hotspare_node::units::is_running;
-use hotspare_node::{control, edit};
+use hotspare_local_node::revisions::RevisionStore;
+use hotspare_local_node::units::is_running;
+use hotspare_local_node::{control, edit};
 use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};
-use hotspare_protocol::volume::VolumeAction;
+use hotspare_remote_protocol::volume::VolumeAction;
+use hotspare_rollout::machine::can_mount;
 use hotspare_volume_steps::{allocate, allocated, ensure_free_space, ensure_persistent};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -99,7 +99,7 @@ pub fn ensure_never_removed(volume: &Volume) -> Result {
 
 /// Returns whether the local voter records an in-sync set for `group`. It outlives the group's last volume.
 pub fn has_recorded_set(group: &str) -> bool {
-    let voter = hotspare_node::active::voter_status();
+    let voter = hotspare_local_node::active::voter_status();
     let record = voter.as_ref().and_then(|it| it.group(group)?.record());
     record.is_some_and(|it| !it.copies.is_empty())
 }

@@ -4,8 +4,8 @@ use hotspare_config::{PATH, decode};
 use hotspare_daemon::voter_records::{record_of, stages, with_record};
 use hotspare_daemon::{active_config, identity};
 use hotspare_ipc::NodeStatus;
-use hotspare_node::generations::{self, Generation};
-use hotspare_node::{active, control};
+use hotspare_local_node::generations::{self, Generation};
+use hotspare_local_node::{active, control};
 use hotspare_os::prelude::*;
 
 pub fn advance(lease: Option<&NodeStatus>) -> Result {
@@ -34,7 +34,7 @@ pub fn advance(lease: Option<&NodeStatus>) -> Result {
     let text = with_record(&decode(&current.text), &record);
     let text = text.context(Exit::Config, "cannot write the record")?;
     // A former witness has no place in the last stage, and waits to be removed.
-    if hotspare_node::edit::parse(&text)?.node(me).is_none() {
+    if hotspare_local_node::edit::parse(&text)?.node(me).is_none() {
         return Ok(());
     }
     let (stage, voters) = (record.lines.stage.as_str(), record.lines.voters.join(", "));

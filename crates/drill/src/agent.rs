@@ -2,15 +2,15 @@
 
 use super::{client, inject};
 use hotspare_bus::{Unit, jobs};
-use hotspare_cluster::switchover;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::cgroup;
 use hotspare_daemon::say;
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_os::files;
 use hotspare_os::prelude::*;
 use hotspare_os::process::output;
-use hotspare_protocol::{DrillAction, NodeReply};
+use hotspare_remote_protocol::{DrillAction, NodeReply};
+use hotspare_rollout::switchover;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::Read;

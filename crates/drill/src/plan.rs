@@ -5,7 +5,7 @@ use crate::{agent, client};
 use clap::ValueEnum;
 use hotspare_config::{Config, Group};
 use hotspare_os::prelude::*;
-use hotspare_protocol::{DrillAction, NodeRequest};
+use hotspare_remote_protocol::{DrillAction, NodeRequest};
 use hotspare_status::assessment::assess;
 use hotspare_status::forecast;
 use hotspare_status::group::GroupState;

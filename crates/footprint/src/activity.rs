@@ -1,9 +1,9 @@
 //! Observes the listening sockets and data directories of a running group.
 
 use hotspare_config::Group;
-use hotspare_node::slice;
+use hotspare_local_node::slice;
 use hotspare_os::procfs::Socket;
-use hotspare_protocol::footprint::Activity;
+use hotspare_remote_protocol::footprint::Activity;
 use hotspare_volume_steps::service::{is_named_after, subdirectories};
 use std::io;
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 use super::{files, places, tree};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::sync_paths::{belongs_to_machine, controls_logins};
-use hotspare_protocol::footprint::{Content, Roots};
+use hotspare_remote_protocol::footprint::{Content, Roots};
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::DEPTH_MAX;
 use std::collections::BTreeSet;

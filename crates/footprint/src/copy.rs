@@ -15,7 +15,7 @@ use super::{files, places};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::Group;
 use hotspare_daemon::shell_quote;
-use hotspare_protocol::footprint::{Content, Entries, Entry, Replacement, Tree};
+use hotspare_remote_protocol::footprint::{Content, Entries, Entry, Replacement, Tree};
 use hotspare_volume_steps::scope::LocalScope;
 use nix::unistd::{self, Gid, Uid, User};
 use std::collections::{BTreeMap, BTreeSet};

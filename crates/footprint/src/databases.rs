@@ -4,7 +4,7 @@ use super::places;
 use hotspare_address::servers::{self, Endpoint};
 use hotspare_bus::Unit;
 use hotspare_config::{Config, Group};
-use hotspare_node::slice;
+use hotspare_local_node::slice;
 use hotspare_os::known_services::DATABASES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -2,7 +2,7 @@
 
 use super::places;
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::{Content, Entries, Entry, FootprintAction, Roots};
+use hotspare_remote_protocol::footprint::{Content, Entries, Entry, FootprintAction, Roots};
 use hotspare_volume_steps::ownership::ACLS;
 use hotspare_volume_steps::scope::LocalScope;
 use nix::unistd::{Group, User};

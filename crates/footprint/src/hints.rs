@@ -5,7 +5,7 @@ use super::places;
 use hotspare_bus::Unit;
 use hotspare_checks::properties::{START, binds, command_line, command_texts, directories};
 use hotspare_os::known_services::INTERPRETERS;
-use hotspare_protocol::footprint::{Content, Entries, Roots};
+use hotspare_remote_protocol::footprint::{Content, Entries, Roots};
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::DEPTH_MAX;
 use nix::unistd::User;
@@ -73,7 +73,7 @@ impl Hints {
         }
 
         let user = User::from_name(unit.get("User")).ok().flatten();
-        let mut uids = hotspare_node::slice::unit_uids(unit.get("Id"));
+        let mut uids = hotspare_local_node::slice::unit_uids(unit.get("Id"));
         uids.extend(user.as_ref().map(|user| user.uid.as_raw()));
         references.extend(user.map(|user| user.dir));
         for path in references.iter().filter_map(|path| existing(path, scope)) {

@@ -7,8 +7,8 @@ use super::{independent_mounts, load, places};
 use hotspare_bus::Unit;
 use hotspare_checks::properties::{Bind, LoadedUnits, binds};
 use hotspare_config::Group;
-use hotspare_node::{node, slice};
-use hotspare_protocol::footprint::{Accepted, Footprint, Roots};
+use hotspare_local_node::{node, slice};
+use hotspare_remote_protocol::footprint::{Accepted, Footprint, Roots};
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::{DEPTH_MAX, declared_files, is_named_after};
@@ -280,7 +280,7 @@ impl Learned {
         let links = survey
             .links
             .iter()
-            .filter(|link| !hotspare_node::file::is_by_product(link))
+            .filter(|link| !hotspare_local_node::file::is_by_product(link))
             .filter(|link| {
                 !self.opened.is_empty()
                     && scope.resolve(link, &mut Vec::new()).is_some_and(is_opened)
@@ -542,7 +542,7 @@ mod tests {
     #[test]
     fn data_that_is_named_after_a_host_is_accepted_only_there() {
         let mut group =
-            hotspare_node::edit::parse(include_str!("../../../kdl-examples/volume.kdl"))
+            hotspare_local_node::edit::parse(include_str!("../../../kdl-examples/volume.kdl"))
                 .unwrap()
                 .groups
                 .remove(0);

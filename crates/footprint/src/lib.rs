@@ -24,12 +24,12 @@ use hotspare_bus::jobs::Job;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
 use hotspare_ipc::health::start_findings;
-use hotspare_node::edit::parse;
-use hotspare_node::{node, units};
+use hotspare_local_node::edit::parse;
+use hotspare_local_node::{node, units};
 use hotspare_os::files::{if_exists, read_json, write_json};
 use hotspare_os::paths::FOOTPRINT_STATE;
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::{Accepted, Agreed, FootprintAction, Replacement};
+use hotspare_remote_protocol::footprint::{Accepted, Agreed, FootprintAction, Replacement};
 use hotspare_volume_steps::new_accounts;
 use hotspare_volume_steps::scope::LocalScope;
 use learned::Learned;
@@ -288,7 +288,8 @@ mod tests {
     #[test]
     fn the_volume_of_another_group_follows_only_with_colocation() {
         let mut config =
-            hotspare_node::edit::parse(include_str!("../../../kdl-examples/volume.kdl")).unwrap();
+            hotspare_local_node::edit::parse(include_str!("../../../kdl-examples/volume.kdl"))
+                .unwrap();
         let owner = config.groups[0].clone();
         let mut web = owner.clone();
         web.name = "web".into();

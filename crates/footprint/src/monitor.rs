@@ -41,7 +41,7 @@ pub(super) fn request_round(directory: &Path, timeout: Duration) -> io::Result<(
 /// Before a switchover, waits for the files that have just been edited on this primary to reach the standbys.
 pub fn await_copies() {
     let Some(((config, me), scope)) =
-        hotspare_node::node::config_and_name().zip(LocalScope::read().ok())
+        hotspare_local_node::node::config_and_name().zip(LocalScope::read().ok())
     else {
         return;
     };

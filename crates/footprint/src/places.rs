@@ -1,6 +1,6 @@
 //! Decides from its path whether a file is configuration, lasting data or neither.
 
-use hotspare_node::file::{BACKUP_EXTENSIONS, is_by_product};
+use hotspare_local_node::file::{BACKUP_EXTENSIONS, is_by_product};
 use hotspare_os::known_services::{CONTAINER_STORAGE, MAILDIR_DESTINATIONS, VOLATILE_STATE};
 use std::path::{Path, PathBuf};
 

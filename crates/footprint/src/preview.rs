@@ -7,10 +7,10 @@ use super::{activity, choice, load, places};
 use hotspare_checks::programs::try_new_checks;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
-use hotspare_node::{slice, units};
+use hotspare_local_node::{slice, units};
 use hotspare_os::cmd;
 use hotspare_os::{prelude::*, process};
-use hotspare_protocol::footprint::{Accepted, Preview};
+use hotspare_remote_protocol::footprint::{Accepted, Preview};
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use hotspare_volume_steps::service::declared_files;
@@ -35,7 +35,7 @@ pub fn gather(
         return Ok(preview);
     }
 
-    let active = hotspare_node::active::last_applied();
+    let active = hotspare_local_node::active::last_applied();
     let before = active.as_ref().and_then(|it| it.group(&group.name));
     // One uplink that passes is enough.
     preview.failing_checks = try_new_checks(before, group, group.uplinks.iter());

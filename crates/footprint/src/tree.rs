@@ -6,7 +6,7 @@ use super::places::is_ignored;
 use hotspare_config::sync_paths::controls_logins;
 use hotspare_os::files::if_exists;
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::{Content, Tree};
+use hotspare_remote_protocol::footprint::{Content, Tree};
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

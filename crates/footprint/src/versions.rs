@@ -5,7 +5,7 @@ use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
 use hotspare_os::{prelude::*, process};
-use hotspare_protocol::footprint::Versions;
+use hotspare_remote_protocol::footprint::Versions;
 use hotspare_units::membership;
 use hotspare_volume_steps::scope::LocalScope;
 use std::collections::{BTreeMap, BTreeSet};

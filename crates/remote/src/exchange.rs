@@ -2,7 +2,7 @@
 
 use super::error::RemoteError;
 use hotspare_os::prelude::*;
-use hotspare_protocol::transport::{GREETING, KEEPALIVE, KEEPALIVE_INTERVAL};
+use hotspare_remote_protocol::transport::{GREETING, KEEPALIVE, KEEPALIVE_INTERVAL};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, poll};
 use std::io::{self, ErrorKind, Read, Write};
@@ -215,7 +215,7 @@ fn receive(pipe: &mut Option<impl Read>, buffer: &mut Vec<u8>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_protocol::transport::TIMEOUT;
+    use hotspare_remote_protocol::transport::TIMEOUT;
 
     const LONG: Timeouts = Timeouts {
         greeting: TIMEOUT,

@@ -58,7 +58,7 @@ impl Hosts for Ssh {
     }
 
     fn load(&self) -> Result<Config> {
-        hotspare_node::edit::load()
+        hotspare_local_node::edit::load()
     }
 
     fn file_text(&self) -> Result<String> {
@@ -68,7 +68,7 @@ impl Hosts for Ssh {
     }
 
     fn active_text(&self) -> String {
-        hotspare_node::active::text()
+        hotspare_local_node::active::text()
     }
 
     fn has_note(&self, subject: &str) -> bool {

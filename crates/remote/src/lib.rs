@@ -13,6 +13,6 @@ mod ssh;
 
 pub use error::RemoteError;
 pub use hosts::{Hosts, Ssh};
-pub use hotspare_protocol::{Facts, NodeReply, NodeRequest};
+pub use hotspare_remote_protocol::{Facts, NodeReply, NodeRequest};
 pub use node::Node;
 pub use ssh::{PendingCall, call, hold, identify, spawn, witness_facts};

@@ -5,7 +5,7 @@ use super::error::RemoteError;
 use super::exchange::{Exchange, Timeouts, has_greeting};
 use super::registry::{register_own_cluster, registry};
 use hotspare_os::prelude::*;
-use hotspare_protocol::transport::{GREETING, TIMEOUT};
+use hotspare_remote_protocol::transport::{GREETING, TIMEOUT};
 use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;

@@ -6,8 +6,8 @@ use hotspare_ipc::moves::FailoverRecord;
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::{ControlReply, NodeStatus};
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::FootprintAction;
-use hotspare_protocol::revisions::ConfigState;
+use hotspare_remote_protocol::footprint::FootprintAction;
+use hotspare_remote_protocol::revisions::ConfigState;
 use serde::de::DeserializeOwned;
 
 type Transport<'a, E> = dyn Fn(&NodeRequest) -> Result<NodeReply, E> + 'a;

@@ -3,8 +3,8 @@
 use super::login::Login;
 use hotspare_config::Config;
 use hotspare_daemon::identity;
-use hotspare_node::{active, node};
-use hotspare_protocol::recipient::{Recipient, is_host_name_of};
+use hotspare_local_node::{active, node};
+use hotspare_remote_protocol::recipient::{Recipient, is_host_name_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{LazyLock, Mutex, MutexGuard, Once, PoisonError};

@@ -9,9 +9,9 @@ use crate::interrupts::shield;
 use hotspare_config::PORT_DEFAULT;
 use hotspare_daemon::say_error;
 use hotspare_os::prelude::*;
-use hotspare_protocol::recipient::Recipient;
-use hotspare_protocol::transport::READY;
-use hotspare_protocol::{Envelope, Facts, NodeReply, NodeRequest};
+use hotspare_remote_protocol::recipient::Recipient;
+use hotspare_remote_protocol::transport::READY;
+use hotspare_remote_protocol::{Envelope, Facts, NodeReply, NodeRequest};
 use hotspare_wire::Release;
 use std::sync::mpsc::{Sender, channel};
 

@@ -19,7 +19,7 @@ const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 /// Checks whether the services of `group` are up on this node, under a lease that is valid now.
 fn serves(group: &str) -> bool {
-    let status = hotspare_node::control::group_status(group);
+    let status = hotspare_local_node::control::group_status(group);
     status.is_some_and(|it| it.role == Role::Primary && it.stopping.is_none())
         && LeaseWatch::open(group).is_ok_and(|mut it| it.check(clock::now()) == LeaseState::Valid)
 }
@@ -27,7 +27,8 @@ fn serves(group: &str) -> bool {
 /// Checks whether `path` has the form `/ANYTHING/GROUP`.
 fn ends_with_group(path: &str) -> bool {
     let (start, name) = path.rsplit_once('/').unwrap_or_default();
-    !start.is_empty() && hotspare_node::node::config().is_some_and(|it| it.group(name).is_some())
+    !start.is_empty()
+        && hotspare_local_node::node::config().is_some_and(|it| it.group(name).is_some())
 }
 
 /// Prints the metrics. With `http`, standard input and output are a connection from hotspare-metrics.socket.

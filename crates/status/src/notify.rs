@@ -14,7 +14,7 @@ use hotspare_config::Config;
 use hotspare_core::Timestamp;
 use hotspare_daemon::clock;
 use hotspare_daemon::say_error;
-use hotspare_node::hook::{Hook, Notification};
+use hotspare_local_node::hook::{Hook, Notification};
 use hotspare_os::{files, prelude::*};
 use hotspare_ui::args::Notify;
 use queue::Queue;

@@ -8,7 +8,7 @@ use crate::views;
 use hotspare_config::Volume;
 use hotspare_ipc::activation::{Progress, Published};
 use hotspare_ipc::deployment::Deployed;
-use hotspare_node::active;
+use hotspare_local_node::active;
 use hotspare_os::{prelude::*, wait};
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use hotspare_ipc::status::volume::{self, VolumeStatus};
 use hotspare_ipc::status::voter::ClusterStatus;
 use hotspare_ipc::volume_facts::{self, VolumeFacts};
 use hotspare_ipc::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
-use hotspare_node::{active, control, node};
+use hotspare_local_node::{active, control, node};
 use hotspare_os::failure;
 use hotspare_os::{paths, prelude::*, process, wait};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use hotspare_config::{Config, Group};
 use hotspare_daemon::message_id as id;
 use hotspare_daemon::say_error;
 use hotspare_ipc::moves::{self, FailoverRecord};
-use hotspare_node::journal;
+use hotspare_local_node::journal;
 use hotspare_os::{cmd, fail};
 use hotspare_os::{paths, prelude::*, process};
 use serde::{Deserialize, Serialize};

@@ -20,8 +20,8 @@ use hotspare_daemon::say;
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_ipc::NodeStatus;
 use hotspare_ipc::status::voter::ClusterStatus;
-use hotspare_node::control::arbiter_status;
-use hotspare_node::node;
+use hotspare_local_node::control::arbiter_status;
+use hotspare_local_node::node;
 use hotspare_os::{paths, prelude::*};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
@@ -107,7 +107,7 @@ pub(crate) fn show(snapshot: &Snapshot, json: bool, verbose: bool) -> Result<Exi
 /// Shows the daemons' replies. The state is unknown, unless this machine votes only in other clusters.
 fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit> {
     let terminal = std::io::stdout().is_terminal();
-    let error = hotspare_node::active::load_file().err();
+    let error = hotspare_local_node::active::load_file().err();
     let verdict = without_configuration(error.as_deref().unwrap_or("it has just changed"));
 
     // A permission error is reported by the request itself.

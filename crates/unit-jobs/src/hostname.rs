@@ -2,7 +2,7 @@
 
 use hotspare_checks::components::SEARCH_PATH;
 use hotspare_daemon::notify;
-use hotspare_node::slice;
+use hotspare_local_node::slice;
 use hotspare_os::{atomic_file, prelude::*, process};
 use hotspare_ui::args::HostnameCommand;
 use hotspare_units::hostname::directory;

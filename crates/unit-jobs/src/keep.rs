@@ -4,8 +4,8 @@
 use hotspare_daemon::{
     Priority, active_config, clusters, identity, journal, message_id, permissions,
 };
-use hotspare_node::generations::{Generation, Lock};
-use hotspare_node::node::unknown_node_message;
+use hotspare_local_node::generations::{Generation, Lock};
+use hotspare_local_node::node::unknown_node_message;
 use hotspare_os::prelude::*;
 use std::path::Path;
 
@@ -42,7 +42,7 @@ fn submit(lock: &Lock, file: &Path) -> Result {
         "{} is being edited",
         file.display()
     );
-    let is_new = hotspare_node::active::last_applied().as_ref() != Some(&generation.config);
+    let is_new = hotspare_local_node::active::last_applied().as_ref() != Some(&generation.config);
     lock.activate(file, &generation)?;
     // The groups start with a new configuration, so none of them has worked with the previous one.
     if is_new && file == Path::new(hotspare_config::PATH) {

@@ -47,7 +47,7 @@ pub fn run(reload: bool) -> Result<Exit> {
 fn convert_blocks() -> Result<bool> {
     let mut units = unit_block::units(OLD_BLOCKS);
     // A unit in the list can run elsewhere only in a group of other nodes.
-    let may_run_elsewhere = hotspare_node::node::config().is_some_and(|config| {
+    let may_run_elsewhere = hotspare_local_node::node::config().is_some_and(|config| {
         let me = identity::this_node(&config, None).map_or("", |it| &it.name);
         !former::foreign_groups(&config, me).is_empty()
     });

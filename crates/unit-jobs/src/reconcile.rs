@@ -7,13 +7,13 @@
 use hotspare_bus::jobs::{self, Job};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_checks::{Grade, Report, containers};
-use hotspare_cluster::retire;
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::identity;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::{gate_files, mount_point};
-use hotspare_node::{active, nftables, node};
+use hotspare_local_node::{active, nftables, node};
 use hotspare_os::{files, paths, prelude::*};
+use hotspare_rollout::retire;
 use hotspare_units::membership::{self, Members, MembersByGroup};
 use std::path::Path;
 
@@ -58,7 +58,7 @@ pub fn run(remove: bool) -> Result<Exit> {
 /// Removes the flag of a `volume repair` whose group has moved away. It would keep the services from starting here.
 fn clear_stale_repair(group: &str, me: &str) {
     let flag = hotspare_ipc::gate_files::file(group, "maintenance");
-    let holder = || hotspare_node::control::group_status(group)?.holder;
+    let holder = || hotspare_local_node::control::group_status(group)?.holder;
     if flag.exists() && holder().is_some_and(|it| it != me) {
         let _ = std::fs::remove_file(flag);
     }

@@ -4,7 +4,7 @@ use super::context::LocalVolume;
 use super::{image, probe};
 use hotspare_backing::offline;
 use hotspare_ipc::{Client, status::volume};
-use hotspare_node::{active, control, edit};
+use hotspare_local_node::{active, control, edit};
 use hotspare_os::{files, prelude::*, wait};
 use hotspare_ui::progress::ProgressBar;
 use nix::sys::signal::Signal;

@@ -15,7 +15,7 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// Makes the next backup, and records the result for status.
 pub fn run(volume: &Volume, settings: &Backup) -> Result<Exit> {
-    hotspare_node::edit::require_root()?;
+    hotspare_local_node::edit::require_root()?;
     let began = Timestamp::now();
     let result = add_image(volume, settings, began);
 

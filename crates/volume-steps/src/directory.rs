@@ -8,7 +8,9 @@ use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
-use hotspare_protocol::volume::{Account, CopyPass, DataFacts, MigrationRole, report_progress};
+use hotspare_remote_protocol::volume::{
+    Account, CopyPass, DataFacts, MigrationRole, report_progress,
+};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;

@@ -9,7 +9,7 @@ use hotspare_checks::locations::resolve;
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{process, wait};
-use hotspare_protocol::volume::{DiskFacts, MigrationRole};
+use hotspare_remote_protocol::volume::{DiskFacts, MigrationRole};
 use hotspare_ui::format::bytes;
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, TMPFS_MAGIC, fstatfs, statfs};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
@@ -335,7 +335,7 @@ pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result {
 /// Grows the volume to the size of its smallest backing, then its file system.
 pub fn resize(local: &LocalVolume) -> Result<u64> {
     let name = &local.volume.name;
-    let status = || hotspare_node::control::volume_status(name);
+    let status = || hotspare_local_node::control::volume_status(name);
 
     let before = status()?;
     // An interrupted run may have grown the volume to the size of another node's disk, but not its file system.

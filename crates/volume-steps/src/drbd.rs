@@ -4,10 +4,10 @@ use crate::context::LocalVolume;
 use crate::{disk, probe, sandbox};
 use hotspare_backing::external::ExternalMetadata;
 use hotspare_backing::offline;
-use hotspare_node::control;
+use hotspare_local_node::control;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, wait};
-use hotspare_protocol::adoption::{DrbdMount, DrbdResource, DrbdStep};
+use hotspare_remote_protocol::adoption::{DrbdMount, DrbdResource, DrbdStep};
 use std::path::Path;
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use super::{disk, probe, service, tree};
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::process;
-use hotspare_protocol::volume::{CopyPass, report_progress};
+use hotspare_remote_protocol::volume::{CopyPass, report_progress};
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

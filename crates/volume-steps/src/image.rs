@@ -7,7 +7,7 @@ use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
 use hotspare_os::prelude::*;
 use hotspare_os::{atomic_file, process};
-use hotspare_protocol::volume::{ImageFacts, report_progress};
+use hotspare_remote_protocol::volume::{ImageFacts, report_progress};
 use hotspare_ui::format::bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs::{self, File};

@@ -30,10 +30,10 @@ pub use rsync::DirectoryCopy;
 use context::LocalVolume;
 use hotspare_bus::jobs::Job;
 use hotspare_daemon::say;
-use hotspare_node::{active, control};
+use hotspare_local_node::{active, control};
 use hotspare_os::prelude::*;
-use hotspare_protocol::adoption::DrbdStep;
-use hotspare_protocol::volume::{DiskIdentity, VolumeAction, VolumeState};
+use hotspare_remote_protocol::adoption::DrbdStep;
+use hotspare_remote_protocol::volume::{DiskIdentity, VolumeAction, VolumeState};
 use serde_json::{Value, json};
 
 /// Runs one step for the volume `name` of the configuration `text`, and returns its result as JSON.

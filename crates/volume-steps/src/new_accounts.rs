@@ -5,7 +5,7 @@ use super::{service, tree};
 use hotspare_config::Group;
 use hotspare_os::files;
 use hotspare_os::prelude::*;
-use hotspare_protocol::volume::{Account, Accounts, UserEntry};
+use hotspare_remote_protocol::volume::{Account, Accounts, UserEntry};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

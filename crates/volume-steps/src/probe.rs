@@ -5,7 +5,7 @@ use super::writers;
 use hotspare_backing::offline;
 use hotspare_daemon::block;
 use hotspare_os::prelude::*;
-use hotspare_protocol::volume::{DiskFacts, DiskIdentity, ReplicaFacts};
+use hotspare_remote_protocol::volume::{DiskFacts, DiskIdentity, ReplicaFacts};
 use nix::sys::stat::{major, minor};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};

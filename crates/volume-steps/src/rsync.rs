@@ -3,7 +3,7 @@
 use super::tree;
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process};
-use hotspare_protocol::volume::CopyPass;
+use hotspare_remote_protocol::volume::CopyPass;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata};

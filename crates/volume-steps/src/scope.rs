@@ -1,6 +1,6 @@
 //! Tells a node's own files from those on volumes, shared disks and file servers, without accessing any of them.
 
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_os::mounts::{self, MountEntry};
 use hotspare_os::prelude::*;
 use std::collections::BTreeMap;

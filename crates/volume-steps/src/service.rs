@@ -9,11 +9,11 @@ use hotspare_core::eligibility::Cause;
 use hotspare_daemon::say;
 use hotspare_daemon::{identity, shell_quote};
 use hotspare_ipc::ControlRequest;
-use hotspare_node::units::{is_running, running_with_dependents};
-use hotspare_node::{control, node};
+use hotspare_local_node::units::{is_running, running_with_dependents};
+use hotspare_local_node::{control, node};
 use hotspare_os::prelude::*;
 use hotspare_os::{files, process, wait};
-use hotspare_protocol::volume::{Account, DataFacts};
+use hotspare_remote_protocol::volume::{Account, DataFacts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -124,7 +124,7 @@ fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
         );
     } else if depth > 0 {
         files::list(path)
-            .filter(|entry| !hotspare_node::file::is_by_product(entry))
+            .filter(|entry| !hotspare_local_node::file::is_by_product(entry))
             .for_each(|entry| digest_tree(&entry, depth - 1, digests));
     }
 }

@@ -4,7 +4,7 @@ use hotspare_checks::components;
 use hotspare_config::PATH;
 use hotspare_daemon::{active_config, permissions};
 use hotspare_daemon::{say, say_error};
-use hotspare_node::active;
+use hotspare_local_node::active;
 use hotspare_os::prelude::*;
 use hotspare_ui::{format, outcome};
 use std::io::IsTerminal;

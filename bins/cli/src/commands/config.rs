@@ -1,14 +1,14 @@
 //! `hotspare config`: list, compare, restore and synchronise revisions of the configuration.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest};
-use hotspare_cluster::refuse;
-use hotspare_cluster::reversal::{self, Route};
 use hotspare_daemon::{identity, overrides, print};
 use hotspare_daemon::{say, say_error};
-use hotspare_node::edit::{parse, set_keys};
-use hotspare_node::revisions::ConfigState;
+use hotspare_local_node::edit::{parse, set_keys};
+use hotspare_local_node::revisions::ConfigState;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Node, Ssh};
+use hotspare_rollout::distribute::{Rollout, RolloutOptions, newest};
+use hotspare_rollout::refuse;
+use hotspare_rollout::reversal::{self, Route};
 use hotspare_ui::args::{ConfigCommand, Confirmation};
 use hotspare_ui::diff::difference;
 use hotspare_ui::outcome;

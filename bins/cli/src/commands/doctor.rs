@@ -1,13 +1,13 @@
 //! `hotspare doctor`: run the host and unit checks and print the findings.
 
 use hotspare_checks::{Finding, Grade, Report, check_all, start};
-use hotspare_cluster::network::PortTest;
-use hotspare_cluster::retire;
+use hotspare_cluster_commands::drift;
 use hotspare_config::Config;
 use hotspare_daemon::{active_config, identity, permissions, print};
-use hotspare_operations::drift;
 use hotspare_os::prelude::*;
 use hotspare_remote::{Ssh, login};
+use hotspare_rollout::network::PortTest;
+use hotspare_rollout::retire;
 use hotspare_status::assessment::assess;
 use hotspare_status::doctor::report_verdict;
 use hotspare_status::snapshot::Snapshot;

@@ -1,7 +1,7 @@
 //! `hotspare events`: run journalctl with a filter for hotspare's own records.
 
 use hotspare_daemon::try_print;
-use hotspare_node::journal::{matches, units};
+use hotspare_local_node::journal::{matches, units};
 use hotspare_os::prelude::*;
 use nix::unistd::User;
 use serde_json::Value;

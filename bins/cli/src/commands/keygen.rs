@@ -2,7 +2,7 @@
 
 use hotspare_daemon::identity;
 use hotspare_daemon::say_error;
-use hotspare_node::key::write;
+use hotspare_local_node::key::write;
 use hotspare_os::prelude::*;
 use hotspare_ui::{args::Confirmation, outcome};
 use hotspare_wire::Key;

@@ -1,22 +1,22 @@
 //! `hotspare push`: apply this node's configuration on all nodes.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions};
-use hotspare_cluster::refuse;
-use hotspare_cluster::reversal::{self, Route};
+use hotspare_cluster_commands::voters;
 use hotspare_config::PATH;
 use hotspare_daemon::active_config;
-use hotspare_node::active;
-use hotspare_node::edit::parse;
-use hotspare_operations::voters;
+use hotspare_local_node::active;
+use hotspare_local_node::edit::parse;
 use hotspare_os::paths::CONFIG_REPLACED;
 use hotspare_os::prelude::*;
 use hotspare_remote::Ssh;
+use hotspare_rollout::distribute::{Rollout, RolloutOptions};
+use hotspare_rollout::refuse;
+use hotspare_rollout::reversal::{self, Route};
 use std::path::Path;
 
 pub fn push(options: RolloutOptions) -> Result<Exit> {
     let read = || active_config::read_as_standard_kdl(Path::new(PATH));
     let text = read()?;
-    if let Err(failure) = hotspare_node::file::ensure_config_writable() {
+    if let Err(failure) = hotspare_local_node::file::ensure_config_writable() {
         refuse!("{failure}");
     }
     let config = parse(&text)?;

@@ -1,7 +1,7 @@
 //! `hotspare switchover`.
 
-use hotspare_cluster::switchover::{switchover, switchover_to, warn_of_unhealthy_target};
 use hotspare_os::prelude::*;
+use hotspare_rollout::switchover::{switchover, switchover_to, warn_of_unhealthy_target};
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::{args::Confirmation, outcome};
 
@@ -9,7 +9,7 @@ pub fn run(group: String, to: Option<String>, confirmation: Confirmation) -> Res
     if confirmation.dry_run {
         return predict(&group, to.as_ref(), confirmation);
     }
-    let holder = hotspare_node::control::group_status(&group).and_then(|it| it.holder);
+    let holder = hotspare_local_node::control::group_status(&group).and_then(|it| it.holder);
     outcome::note_change(to.is_none() || to != holder);
     warn_of_unhealthy_target(&group, to.as_deref());
     hotspare_remote::interrupts::explain(

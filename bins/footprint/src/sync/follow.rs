@@ -13,7 +13,7 @@ use hotspare_footprint::copy::sandbox::{Check, Lock};
 use hotspare_footprint::copy::{self, Contents, ancestors};
 use hotspare_footprint::{load, places, versions};
 use hotspare_ipc::health::start_findings;
-use hotspare_protocol::footprint::Replacement;
+use hotspare_remote_protocol::footprint::Replacement;
 use hotspare_volume_steps::scope::LocalScope;
 use std::io;
 use std::path::Path;

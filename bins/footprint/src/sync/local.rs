@@ -12,7 +12,7 @@ use hotspare_footprint::copy::{Contents, ancestors};
 use hotspare_footprint::tree::{self, Listing};
 use hotspare_footprint::versions;
 use hotspare_ipc::gate_files::open_file;
-use hotspare_protocol::footprint::{Replacement, Tree};
+use hotspare_remote_protocol::footprint::{Replacement, Tree};
 use hotspare_volume_steps::scope::{LocalScope, mount_points};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -270,7 +270,7 @@ impl LocalFiles {
 
 /// Lists the mounts that decide what is at each root. Those of groups come and go with their roles.
 fn mounts(group: &Group) -> io::Result<Mounts> {
-    let groups = hotspare_node::node::config().map(|config| config.groups);
+    let groups = hotspare_local_node::node::config().map(|config| config.groups);
     let managed = Vec::from_iter(groups.iter().flatten().flat_map(Group::mounts));
     let mut points = mount_points()?;
     points.retain(|point| !managed.iter().any(|it| point.starts_with(&it.mount_point)));

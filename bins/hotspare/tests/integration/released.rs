@@ -7,9 +7,9 @@ use hotspare_core::{Epoch, GroupId, NodeId};
 use hotspare_footprint::learned::Learned;
 use hotspare_ipc::replica::Inspection;
 use hotspare_ipc::{ControlReply, moves, pin_file};
-use hotspare_protocol::footprint::{Agreed, Application, Entries, Footprint, Preview, Tree};
-use hotspare_protocol::volume::{Accounts, DataFacts, DiskFacts, VolumeState};
-use hotspare_protocol::{Envelope, NodeReply, NodeRequest};
+use hotspare_remote_protocol::footprint::{Agreed, Application, Entries, Footprint, Preview, Tree};
+use hotspare_remote_protocol::volume::{Accounts, DataFacts, DiskFacts, VolumeState};
+use hotspare_remote_protocol::{Envelope, NodeReply, NodeRequest};
 use hotspare_volume::layout;
 use hotspare_voter_store::store::{self, RegisterFile};
 use hotspare_wire::quorum_disk::{

@@ -12,7 +12,7 @@ use hotspare_config::{Address, BindMount, Group};
 use hotspare_ipc::deployment::{self, Deployed, establish, established};
 use hotspare_ipc::gate_files::{file, open_file};
 use hotspare_ipc::{ControlRequest, GroupStatus, Role};
-use hotspare_node::{active, control};
+use hotspare_local_node::{active, control};
 use hotspare_os::prelude::*;
 use hotspare_units::names::UnitNames;
 
@@ -173,7 +173,7 @@ impl Monitor {
         self.maintain_replicas(round)?;
         // A step that has ended with its lease term may have left some.
         for mount in running.volumes.iter().flat_map(|it| it.file_systems()) {
-            hotspare_state::discard_imports(mount.mount_point.as_ref())?;
+            hotspare_nixos_state::discard_imports(mount.mount_point.as_ref())?;
         }
         active
             .former_volumes(group)
@@ -306,7 +306,7 @@ fn check_volumes(round: &Round, situation: &Situation) -> Result {
         for place in volume.file_systems().map(|it| &it.mount_point) {
             ensure!(
                 situation.existing.contains(&volume.part())
-                    || !hotspare_state::has_data(place.as_ref(), round.spec),
+                    || !hotspare_nixos_state::has_data(place.as_ref(), round.spec),
                 No,
                 "{place} contains data that volume {} would hide; mount it elsewhere, and bind a directory of it there",
                 volume.name

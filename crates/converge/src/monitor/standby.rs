@@ -4,13 +4,13 @@ use super::{GONE_AFTER, Monitor, Outcome, Round};
 use crate::decision::{Situation, StandbyAction};
 use crate::{directories, volumes};
 use hotspare_bus::jobs::{self, Job};
-use hotspare_cluster::retire;
 use hotspare_config::parts::Parts;
 use hotspare_core::eligibility::Cause;
 use hotspare_ipc::Role;
 use hotspare_ipc::deployment::{establish, established};
-use hotspare_node::units::{is_running, running_with_dependents};
+use hotspare_local_node::units::{is_running, running_with_dependents};
 use hotspare_os::prelude::*;
+use hotspare_rollout::retire;
 
 impl Monitor {
     pub(super) fn on_standby(&mut self, round: &Round) -> Result<Outcome> {

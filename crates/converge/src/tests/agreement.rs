@@ -7,8 +7,8 @@ mod candidate;
 
 use crate::decision::{DISABLED, Rule};
 use candidate::{Candidate, NEW, OLD, Service, Status};
-use hotspare_cluster::outcome::is_final;
 use hotspare_ipc::activation::Progress;
+use hotspare_rollout::outcome::is_final;
 use hotspare_sim::cluster::World;
 use hotspare_sim::node::ms;
 use hotspare_sim::systemd::{Kind, Mode};

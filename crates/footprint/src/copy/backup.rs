@@ -5,7 +5,7 @@
 use super::installer::{create, flush};
 use crate::create_private_directory;
 use hotspare_os::files::{if_exists, list};
-use hotspare_protocol::footprint::{Entry, Replacement};
+use hotspare_remote_protocol::footprint::{Entry, Replacement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};

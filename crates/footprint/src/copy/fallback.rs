@@ -5,7 +5,7 @@ use crate::{load, save, versions};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_checks::containers::runs_containers;
 use hotspare_config::Group;
-use hotspare_protocol::footprint::{Replacement, Tree};
+use hotspare_remote_protocol::footprint::{Replacement, Tree};
 use hotspare_volume_steps::scope::LocalScope;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

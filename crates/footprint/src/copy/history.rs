@@ -9,7 +9,7 @@ use crate::files::{MISSING, digest, fingerprint};
 use crate::{load, save};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::Group;
-use hotspare_protocol::footprint::{Accepted, Agreed, Entry, Replacement, Tree};
+use hotspare_remote_protocol::footprint::{Accepted, Agreed, Entry, Replacement, Tree};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_os::atomic_file;
 use hotspare_os::files::{if_exists, read_json, write_json};
 use hotspare_os::prelude::*;
-use hotspare_protocol::footprint::{Content, Entry, Replacement};
+use hotspare_remote_protocol::footprint::{Content, Entry, Replacement};
 use hotspare_volume_steps::ownership::ACLS;
 use rustix::fs::{AtFlags, CWD, RenameFlags, StatxFlags};
 use rustix::io::Errno;

@@ -4,7 +4,7 @@ use super::history::{History, Version, is_absent};
 use super::{ancestors, is_copyable};
 use crate::files::{MISSING, fingerprint};
 use crate::places;
-use hotspare_protocol::footprint::{Accepted, Entry, Tree};
+use hotspare_remote_protocol::footprint::{Accepted, Entry, Tree};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -7,7 +7,7 @@ use crate::group::{CandidateState, GroupState};
 use crate::select;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Subcause};
-use hotspare_node::active;
+use hotspare_local_node::active;
 
 /// Says how the nodes get the newest configuration. NixOS refuses the commands that distribute it, here and below.
 pub fn sync_config() -> &'static str {

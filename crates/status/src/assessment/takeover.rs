@@ -238,7 +238,7 @@ fn vote_problem(
         }
         VoteEvidence::Refuses | VoteEvidence::NotRenewing { refuses: true } => (
             format!("{voter} would not vote for {name}, because their configurations differ"),
-            hotspare_node::active::sync_advice().into(),
+            hotspare_local_node::active::sync_advice().into(),
         ),
         VoteEvidence::NotRenewing { refuses: false } => (
             format!("{voter} does not renew the lease of {name} yet"),

@@ -1,7 +1,7 @@
 //! Notifications that have not been delivered yet. They are retried with back-off and survive a restart.
 
 use hotspare_daemon::say_error;
-use hotspare_node::hook::Notification;
+use hotspare_local_node::hook::Notification;
 use hotspare_os::{files, prelude::*};
 use hotspare_ui::format::span;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use hotspare_daemon::print;
 use hotspare_daemon::{say, say_error};
 use hotspare_ipc::moves::FailoverRecord;
-use hotspare_node::node;
+use hotspare_local_node::node;
 use hotspare_os::prelude::*;
 use hotspare_remote::Node;
 use hotspare_status::timeline::{date, find, local_history};

@@ -5,7 +5,7 @@ use crate::copy::installer::{Installer, apply};
 use crate::copy::obstacles;
 use crate::files;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use hotspare_protocol::footprint::{Replacement, Tree};
+use hotspare_remote_protocol::footprint::{Replacement, Tree};
 use hotspare_volume_steps::scope::LocalScope;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

@@ -2,7 +2,7 @@
 
 use crate::copy::history::{History, Mounts};
 use crate::copy::merge::{Index, Merge, Paths, Standby};
-use hotspare_protocol::footprint::{Accepted, Content, Entry, Tree};
+use hotspare_remote_protocol::footprint::{Accepted, Content, Entry, Tree};
 
 /// Each digit is the version of one file, 0 stands for none, and 9 has an ACL. `|` separates the two roots.
 fn tree(versions: &str) -> Tree {

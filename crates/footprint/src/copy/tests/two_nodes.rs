@@ -6,7 +6,7 @@ use crate::copy::installer::{Installer, apply};
 use crate::copy::merge::{Index, Merge, Paths, Standby};
 use crate::copy::{Contents, ancestors, fill, plan};
 use crate::{files, tree};
-use hotspare_protocol::footprint::{Accepted, Content, Replacement, Tree};
+use hotspare_remote_protocol::footprint::{Accepted, Content, Replacement, Tree};
 use hotspare_volume_steps::scope::LocalScope;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
