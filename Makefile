@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench bench-commands check fix build install uninstall deb lintian tools book witness dist
+.PHONY: compile machines alltools checktools demotools unittools labtools vmtools nixtools prooftools help help-all demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model soak torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench bench-commands check fix build install uninstall deb lintian tools book witness dist
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -12,9 +12,12 @@ SMOKE = power-cut cut-off switchover crash-loop volume-added
 STEPS = env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps
 describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*\#\#/  \1\t/p" Makefile; done | expand -t 18
 
-help:    ## List the targets
-	@$(call describe,Everyday,demo test check fix unit lab help)
-	@$(call describe,Building and installing,build install uninstall deb witness dist book tools)
+help:    ## List the everyday targets
+	@$(call describe,Everyday,demo test check fix unit lab)
+	@$(call describe,Building and installing,build install uninstall deb dist book)
+	@$(call describe,More,help-all)
+help-all: help ## Also list the targets for further tests, proofs and benchmarks
+	@$(call describe,More tools,tools witness)
 	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice soak torture torture-disk torture-db)
 	@$(call describe,Protocol verification,sim sim-volume faults proof model mutants fuzz)
 	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench bench-commands)
@@ -35,9 +38,9 @@ test-ci: ## Run what CI runs after `make test`: linters, Nix checks, long simula
 	@vm-tests/tools.sh lab lintian
 	@$(STEPS) 'compile, lintian COMPILED=1 & alltools' 'check & nix COMPILED=1 & machines QUICK=$(QUICK)' 'unit UNIT_TESTS=long' \
 		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
-test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE EARLIER=1 NAME=proof
+test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE NAME=proof
 	@python3 -B vm-tests/driver/full_run.py \
-		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(if $(filter-out 0,$(EARLIER)),--earlier) $(NAME)
+		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(NAME)
 smoke: demotools ## Run the scenarios of `make test`
 	vm-tests/run --demo-tree --labs 2 $(SMOKE)
 smoke-machines: demotools

@@ -130,10 +130,8 @@ def all_tests() -> list[Test]:
 class Record:
     """Results as JSON lines. Records from several machines can be concatenated, and a failure outweighs a pass."""
 
-    def __init__(self, path: Path, accepts_earlier: bool = False) -> None:
+    def __init__(self, path: Path) -> None:
         self.path = path
-        self.accepts_earlier = accepts_earlier
-        self.last_digests: dict[str, str] = {}
         self.lock = threading.Lock()
         self.results: set[tuple[str, str, str]] = set()
         text = path.read_text() if path.exists() else ""
@@ -142,17 +140,11 @@ class Record:
             try:
                 entry = json.loads(line)
                 self.results.add((entry["test"], entry["digest"], entry["result"]))
-                self.last_digests[entry["test"]] = entry["digest"]
             except (ValueError, KeyError, TypeError):
                 sys.exit(f"test-all: line {number} of {path} is not a result\nDelete that line, or set RECORD to another file.")
 
-    def result_for(self, name: str, digest: str) -> str:
-        return next((word for word in ("failed", "passed") if (name, digest, word) in self.results), "not run")
-
     def result(self, test: Test) -> str:
-        current = self.result_for(test.name, test.digest)
-        last = self.result_for(test.name, self.last_digests.get(test.name, ""))
-        return "passed earlier" if self.accepts_earlier and (current, last) == ("not run", "passed") else current
+        return next((word for word in ("failed", "passed") if (test.name, test.digest, word) in self.results), "not run")
 
     def add(self, test: Test, result: str) -> None:
         with self.lock, self.path.open("a") as file:
@@ -181,14 +173,13 @@ def run_missing(tests: list[Test], record: Record, logs: Path, deadline: float) 
 
 def report(tests: list[Test], record: Record) -> int:
     """Prints all results. Returns 1 after a failure, and 75 while tests are left."""
-    names: dict[str, list[str]] = {"passed": [], "passed earlier": [], "not run": [], "failed": []}
+    names: dict[str, list[str]] = {"passed": [], "not run": [], "failed": []}
     for test in tests:
         result = record.result(test)
         names[result].append(f"{test.name} ({test.obstacle})" if test.obstacle and result == "not run" else test.name)
     for result, listed in names.items():
         print(f"{result}: {', '.join(listed) or 'none'}\n")
-    earlier = f", {len(names['passed earlier'])} passed with earlier sources" if record.accepts_earlier else ""
-    print(f"{len(names['passed'])} passed, {len(names['failed'])} failed, {len(names['not run'])} not run{earlier}")
+    print(f"{len(names['passed'])} passed, {len(names['failed'])} failed, {len(names['not run'])} not run")
     return 1 if names["failed"] else 75 if names["not run"] else 0
 
 
@@ -199,7 +190,6 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="TEST", help="default: all")
     parser.add_argument("--minutes", type=float, default=float("inf"), help="start no test after this time")
     parser.add_argument("--record", type=Path, default=logs / "record.jsonl")
-    parser.add_argument("--earlier", action="store_true", help="skip the tests whose last run, with earlier sources, has passed")
     args = parser.parse_args()
 
     for variable in OVERRIDES.split():
@@ -211,7 +201,7 @@ def main() -> int:
     for directory in (logs, args.record.parent):
         directory.mkdir(parents=True, exist_ok=True)
 
-    record = Record(args.record, args.earlier)
+    record = Record(args.record)
     run_missing(tests, record, logs, time.monotonic() + args.minutes * 60)
     return report(tests, record)
 

@@ -14,9 +14,9 @@ class Resuming(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def status(self, script, digest="one", deadline=float("inf"), earlier=False):
+    def status(self, script, digest="one", deadline=float("inf")):
         tests = [full_run.Test("example", ["sh", "-c", script], digest)]
-        record = full_run.Record(self.directory / "record", earlier)
+        record = full_run.Record(self.directory / "record")
         with contextlib.redirect_stdout(io.StringIO()):
             full_run.run_missing(tests, record, self.directory, deadline)
             return full_run.report(tests, record)
@@ -24,10 +24,6 @@ class Resuming(unittest.TestCase):
     def test_a_result_stays_until_the_digest_changes(self):
         self.assertEqual([self.status("echo 0 passed, 1 failed; false"), self.status("true")], [1, 1])
         self.assertEqual([self.status("true", "two"), self.status("false", "two")], [0, 0])
-
-    def test_an_earlier_pass_counts_only_on_request_and_until_a_failure(self):
-        self.assertEqual([self.status("true"), self.status("false", "two", earlier=True), self.status("false", "two")], [0, 0, 75])
-        self.assertEqual([self.status("echo 0 passed, 1 failed; false", "two"), self.status("false", "three", earlier=True)], [1, 75])
 
     def test_an_interrupted_or_postponed_test_runs_later(self):
         self.assertEqual([self.status("kill $$"), self.status("false", deadline=0), self.status("true")], [75, 75, 0])
