@@ -33,7 +33,7 @@ beta.fail("systemctl is-active spare@a")
 
 with subtest("an uplink that does not answer is refused, and its removal moves nothing"):
     edit('uplink "ping" "192.0.2.253"')
-    t.assertIn("new check ping 192.0.2.253 fails", alpha.fail("hotspare push"))
+    t.assertIn("new check 192.0.2.253 fails", alpha.fail("hotspare push"))
     alpha.succeed("hotspare push --force", timeout=120)
     alpha.wait_until_fails("hotspare status", timeout=30)
     edit("")

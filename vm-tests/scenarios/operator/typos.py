@@ -63,7 +63,7 @@ with subtest("push refuses what a node cannot run"):
         ('"ext4"', '"ext4" options="noatim"', "cannot be mounted as ext4 with noatim"),
         ("/srv/data/wiki", "/srv/data/wkii", "would hide that of /var/lib/wiki"),
         ("/srv/data/wiki", "/srv/data", "would hide that of /var/lib/wiki"),
-        ('unit "wiki.service"', 'unit "wiki.service"; check "tcp" "127.0.0.1:222"', "new check tcp 127.0.0.1:222 fails"),
+        ('unit "wiki.service"', 'unit "wiki.service"; check "tcp" "127.0.0.1:222"', "new check 127.0.0.1:222 fails"),
         ("/var/lib/wiki", "/var/lib/wkii", "wiki.service uses /var/lib/wiki"),
         ("192.0.2.100", "192.0.3.100", "is in no network of this machine"),
         ('unit "wiki.service"', 'unit "wiki.service"; check "exec" "/usr/bin/ture"', "/usr/bin/ture does not exist"),
