@@ -116,7 +116,7 @@ in
         }
         (
           attrsOf (types.nullOr types.str) ''
-            Versions of the group's services, by module or unit. A node does not start a service on data that a later version has used.
+            Versions of the group's services, by module or unit. A standby does not take over data that a later version has used.
             The version of a service with state is derived from its package or its container's tag. An entry overrides it, and `null` exempts the service.''
         );
     stateVolume =

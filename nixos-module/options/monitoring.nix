@@ -46,7 +46,7 @@ in
     healthChecks = example { raid = "! grep -F '(F)' /proc/mdstat || exit 2"; } (
       attrsOf types.lines "Additional host health checks, as shell scripts that run as the user `hotspare`. Exit status 0 means healthy, 1 is a warning and 2 is critical. The first line of output is the message."
     );
-    footprint.enable = lib.mkEnableOption "the monitor of configuration drift and unreplicated data. Enable it on every candidate";
+    footprint.enable = lib.mkEnableOption "the monitor of configuration drift and unreplicated data even if no group has `footprint = \"enforce\"`, which is the default";
     drill = {
       enable = lib.mkEnableOption "a scheduled switchover drill. Enable it on one node only";
       startAt =
