@@ -13,6 +13,7 @@ pub mod invocation;
 pub mod known_services;
 pub mod mounts;
 pub mod network;
+pub mod parallel;
 pub mod paths;
 pub mod process;
 pub mod procfs;

@@ -58,11 +58,12 @@ pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) ->
         } else {
             (port..port + 3).filter(|port| is_busy(*port)).collect()
         },
-        taken: addresses
-            .iter()
-            .filter(|ip| ip.parse().is_ok_and(is_in_use))
-            .cloned()
-            .collect(),
+        taken: hotspare_os::parallel::map(addresses, |ip| {
+            ip.parse().is_ok_and(is_in_use).then(|| ip.clone())
+        })
+        .into_iter()
+        .flatten()
+        .collect(),
         suspension_obstacle: suspension::obstacle(
             &UnitFiles::system(),
             units.iter().chain(&members),

@@ -13,7 +13,7 @@ use hotspare_daemon::{cgroup, identity, renumbering};
 use hotspare_ipc::activation::Rejection;
 use hotspare_ipc::gate_files::open_file;
 use hotspare_local_node::revisions::RevisionStore;
-use hotspare_os::{files, mounts, prelude::*};
+use hotspare_os::{files, mounts, parallel, prelude::*};
 use hotspare_remote_protocol::local_networks;
 use hotspare_units::held_back::has_state_in;
 use hotspare_units::membership;
@@ -233,7 +233,8 @@ fn addresses(change: &Change) -> Vec<String> {
             format!("{net}: another host has this address; choose a free one, or remove it there")
         })
     };
-    change.addresses().filter_map(problem).collect()
+    let problems = parallel::map(&Vec::from_iter(change.addresses()), |it| problem(it));
+    problems.into_iter().flatten().collect()
 }
 
 fn backings(change: &Change) -> Vec<String> {

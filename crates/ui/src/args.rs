@@ -225,9 +225,8 @@ pub enum Command {
     Restart(GroupCommand),
     /// Apply the configuration on this node.
     ///
-    /// Running groups follow the change without a switchover, and `hotspare status` shows what it still waits for. A
-    /// group restarts, possibly on another node, if a unit or address moves between groups. New placement or failback
-    /// rules can switch it over. Use --dry-run first to see the effect.
+    /// Running groups follow the change without a switchover, and `hotspare status` shows what it still waits for. New
+    /// placement or failback rules can switch a group over. Use --dry-run first to see the effect.
     Apply {
         /// Only show the effect. Exits with status 1 if a group would go down or lose quorum.
         #[arg(long)]
