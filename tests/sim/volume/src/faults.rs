@@ -158,9 +158,7 @@ pub fn snapshot(world: &mut World, node: usize) {
 fn restore(world: &mut World, node: usize) {
     // Restoring the only current replica would lose data by design.
     let keeps = |other: &usize| {
-        *other != node
-            && !world.nodes[*other].restored
-            && world.record.set.contains(crate::world::id(*other))
+        *other != node && !world.nodes[*other].restored && world.stays_in_sync(*other)
     };
     if world.record.epoch.0 == 0 || !(0..world.profile.nodes).any(|other| keeps(&other)) {
         return;
@@ -203,15 +201,16 @@ fn restore(world: &mut World, node: usize) {
         return;
     }
     let which = usize::try_from(world.rng.below(pictures)).expect("small");
-    // An image with current metadata is undetectable.
-    let in_use = world.nodes[node].past[which].0 + age <= flushed && world.rng.one_in(3);
+    // An image is undetectable if its metadata is as recent as the last that a peer has heard of.
+    let replicated = world.nodes[node].replicated_at;
+    let in_use = world.nodes[node].past[which].0 + age <= replicated && world.rng.one_in(3);
     let from = if in_use {
         usize::try_from(world.rng.below(which as u64 + 1)).expect("small")
     } else {
         which
     };
     let this = &mut world.nodes[node];
-    let (_, data) = this.past[from].clone();
+    let (data_at, data) = this.past[from].clone();
     let (then, past) = this.past[which].clone();
     this.past.retain(|(at, _)| *at <= then);
     let now_there = this.disk.clone();
@@ -228,8 +227,9 @@ fn restore(world: &mut World, node: usize) {
         let what = ["its disk", "its disk without the metadata", "its metadata"]
             [usize::try_from(part).expect("three")];
         format!(
-            "node {node}, {role}, others {others}: {what} is restored to its state of {} ms ago",
-            (now - then) / MS
+            "node {node}, {role}, others {others}: {what} is restored to its state of {} ms ago (data: {} ms)",
+            (now - then) / MS,
+            (now - data_at) / MS
         )
     });
 }

@@ -55,6 +55,8 @@ pub struct Node {
     pub ends: Option<u64>,
     /// Snapshots of the disk, with their times.
     pub past: VecDeque<(u64, Disk)>,
+    /// The time of the last flush that made new data durable while this replica was up to date with another.
+    pub replicated_at: u64,
     /// The disk was restored and has not been resynced. The only guarantee is that it does not serve I/O.
     pub restored: bool,
     /// The crash record, which a power failure erases.
@@ -131,6 +133,7 @@ impl World {
             quiet: false,
             ends: None,
             past: VecDeque::new(),
+            replicated_at: 0,
             restored: false,
             crash_record: vec![0; RECORD_WORDS],
         }

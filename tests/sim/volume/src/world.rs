@@ -716,14 +716,29 @@ impl World {
             Op::Flush => {
                 self.stats.flushes += 1;
                 let raised = self.ledger.flushed(&pending.seen, epoch);
-                self.flushed_at = if raised.is_empty() {
-                    self.flushed_at
-                } else {
-                    self.now
-                };
+                if !raised.is_empty() {
+                    self.flushed_at = self.now;
+                    self.note_replication(node);
+                }
                 invariants::flushed_is_kept(self, raised.into_iter());
             }
         }
+    }
+
+    fn note_replication(&mut self, primary: usize) {
+        for other in 0..self.nodes.len() {
+            let volume = self.nodes[primary].volume.as_ref();
+            if volume.is_some_and(|volume| volume.is_joined(id(other))) {
+                self.nodes[primary].replicated_at = self.now;
+                self.nodes[other].replicated_at = self.now;
+            }
+        }
+    }
+
+    /// Whether `node` is in the in-sync set, and no proposal that would remove it is on its way to the voters.
+    pub(crate) fn stays_in_sync(&self, node: usize) -> bool {
+        let removes = |event: &ScheduledEvent| matches!(event.2, SimEvent::Change { change: Change::Set(set, _), .. } if !set.contains(id(node)));
+        self.record.set.contains(id(node)) && !self.events.iter().any(removes)
     }
 
     fn on_event(&mut self, node: usize, event: Event) {
