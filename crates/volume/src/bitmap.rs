@@ -36,6 +36,8 @@ const UNKNOWN: u64 = u64::MAX;
 struct HotExtent {
     /// The page version that contains the intent.
     version: u64,
+    /// Once that version is durable, the sequence number of the first superblock that is written after it.
+    superblock: Option<u64>,
     /// The number of writes in flight.
     users: u32,
     /// The time of the latest write.
@@ -328,21 +330,16 @@ impl DirtyBitmaps {
             } else {
                 self.pages.version(page)
             };
-            if cold {
-                self.widen_intent(
-                    extent,
-                    HotExtent {
-                        version,
-                        users: 0,
-                        used: now,
-                    },
-                );
-            }
-            let hot = self.hot.entry(extent).or_insert(HotExtent {
+            let intent = HotExtent {
                 version,
+                superblock: None,
                 users: 0,
                 used: now,
-            });
+            };
+            if cold {
+                self.widen_intent(extent, intent);
+            }
+            let hot = self.hot.entry(extent).or_insert(intent);
             if reported {
                 hot.version = version;
             }
@@ -446,6 +443,19 @@ impl DirtyBitmaps {
             .all(|(page, version)| self.pages.is_durable(*page, *version))
     }
 
+    /// Returns the sequence number of a superblock that follows the durable intent of `range`. It is at most `next`.
+    #[must_use]
+    pub fn superblock_after_intent(&self, range: Range, next: u64) -> u64 {
+        let intents = self
+            .shape
+            .touched(range)
+            .filter_map(|(extent, _)| self.hot.get(&extent));
+        intents
+            .map(|hot| hot.superblock.unwrap_or(next))
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Whether all pages are written.
     #[must_use]
     pub fn settled(&self) -> bool {
@@ -459,7 +469,13 @@ impl DirtyBitmaps {
         due
     }
 
-    pub fn written(&mut self, page: usize, version: u64) {
+    /// Records that a page version is durable. `next` is the sequence number of a superblock that has not been started.
+    pub fn written(&mut self, page: usize, version: u64, next: u64) {
+        for (_, hot) in self.hot.range_mut(self.shape.extents_of(page)) {
+            if hot.version <= version {
+                hot.superblock.get_or_insert(next);
+            }
+        }
         self.pages.finish_write(page, Some(version));
         self.samples.written(page);
     }
@@ -520,7 +536,7 @@ mod tests {
     fn write_pages(bits: &mut DirtyBitmaps) -> usize {
         let due = bits.due();
         due.iter()
-            .for_each(|(page, version)| bits.written(*page, *version));
+            .for_each(|(page, version)| bits.written(*page, *version, 1));
         due.len()
     }
 
@@ -546,7 +562,7 @@ mod tests {
             "the page write in flight lacks this intent"
         );
         assert!(bits.due().is_empty(), "one write of a page at a time");
-        bits.written(0, 1);
+        bits.written(0, 1, 1);
         assert!(bits.are_durable(&needs) && !bits.settled());
         assert_eq!(write_pages(&mut bits), 1);
         bits.leave(extent(1));

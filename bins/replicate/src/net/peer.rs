@@ -6,6 +6,7 @@ use hotspare_backing::buffer::Shared;
 use hotspare_core::Checkpoint;
 use hotspare_volume::codec::{Message, decode, encode_to_primary, encode_to_replica};
 use hotspare_volume::geometry::SECTOR;
+use hotspare_volume::history::HistoryMark;
 use hotspare_volume::{ToPrimary, ToReplica};
 use hotspare_wire::stream::{Decryptor, Encryptor};
 use std::io;
@@ -28,8 +29,8 @@ pub struct PeerConnection {
     out: SendQueue,
     /// Whether `out` holds a message that the peer waits for.
     urgent: bool,
-    /// The checkpoint in the latest flush progress.
-    checkpoint: Checkpoint,
+    /// The checkpoint and the primary's history mark in the latest flush progress. Both reveal a rollback.
+    history: (Checkpoint, Option<HistoryMark>),
     writes: bool,
     /// Bytes since the last [`SessionEvent::Traffic`].
     traffic: u64,
@@ -50,7 +51,7 @@ impl PeerConnection {
             inbox: Inbox::new(unseal),
             out: SendQueue::default(),
             urgent: false,
-            checkpoint: Checkpoint::default(),
+            history: Default::default(),
             writes: false,
             traffic: 0,
             dialer,
@@ -63,10 +64,14 @@ impl PeerConnection {
     }
 
     pub fn send_to_replica(&mut self, message: ToReplica, bytes: Option<&Shared>) {
-        // Flush progress only lets the peer clear bits, so it shares a packet with the next message.
+        // Flush progress that only lets the peer clear bits shares a packet with the next message.
         self.urgent |= match &message {
             ToReplica::Durable(progress) => {
-                std::mem::replace(&mut self.checkpoint, progress.noted) != progress.noted
+                let history = (
+                    progress.noted,
+                    progress.nodes.last().map(|(.., mark)| *mark),
+                );
+                std::mem::replace(&mut self.history, history) != history
             }
             _ => true,
         };

@@ -116,10 +116,43 @@ fn write_randomly(depth: u64) -> (u64, Cost) {
 #[test]
 fn the_cost_of_a_cold_write() {
     let mut harness = large_pair();
-    assert_eq!(cost_of(&mut harness, write(1)), cost(3, 1, 1, 0));
-    assert_eq!(cost_of(&mut harness, flush(2)), cost(1, 0, 0, 1));
+    assert_eq!(cost_of(&mut harness, write(1)), cost(2, 1, 0, 0));
+    assert_eq!(cost_of(&mut harness, flush(2)), cost(1, 0, 1, 1));
     assert_eq!(cost_of(&mut harness, write(3)), cost(1, 0, 0, 0), "hot");
-    assert_eq!(cost_of(&mut large_pair(), fua(1)), cost(3, 1, 1, 0));
+    assert_eq!(cost_of(&mut large_pair(), fua(1)), cost(2, 1, 1, 0));
+}
+
+#[test]
+fn durable_data_waits_for_a_superblock_that_follows_its_intent() {
+    for node in [A, B] {
+        for requests in [&[write(1), flush(2)][..], &[fua(2)], &[write(1), fua(2)]] {
+            let mut harness = Harness::both();
+            harness.metadata = Some((node, Vec::new()));
+            let stalled =
+                |harness: &mut Harness| harness.metadata.as_mut().unwrap().1.pop().unwrap();
+            harness.submit(requests[0]);
+            let id = stalled(&mut harness);
+            let before = harness.copies[&node].mark();
+            harness.input(node, Input::Done { id, ok: true });
+            requests[1..].iter().for_each(|it| harness.submit(*it));
+            for ok in [false, true] {
+                assert!(!harness.completed.iter().any(|(tag, _)| *tag == 2));
+                let id = stalled(&mut harness);
+                harness.input(node, Input::Done { id, ok });
+            }
+            assert_eq!(harness.completed.last(), Some(&(2, true)));
+            assert!(harness.copies[&node].mark() > before);
+        }
+    }
+}
+
+#[test]
+fn a_fua_write_to_a_hot_extent_does_not_wait_for_the_intents_of_others() {
+    let mut harness = large_pair();
+    cost_of(&mut harness, fua(1));
+    let range = range(8 << 20, 4096);
+    cost_of(&mut harness, Request { range, ..write(2) });
+    assert_eq!(cost_of(&mut harness, fua(3)), cost(1, 0, 0, 0));
 }
 
 #[test]
@@ -129,7 +162,7 @@ fn a_peer_of_an_older_release_sets_its_intent_when_the_write_arrives() {
     harness.accepts_intents = false;
     harness.connect();
     harness.collected = Some(Vec::new());
-    assert_eq!(cost_of(&mut harness, write(1)).rounds, 5);
+    assert_eq!(cost_of(&mut harness, write(1)).rounds, 3);
     assert!(
         !harness
             .sent
@@ -166,7 +199,7 @@ fn an_intent_without_a_write_cools_and_an_invalid_one_is_ignored() {
 
 #[test]
 fn the_cost_of_scattered_writes() {
-    for (depth, metadata_percent) in [(1, 300), (32, 300)] {
+    for (depth, metadata_percent) in [(1, 120), (32, 50)] {
         let (writes, cost) = write_randomly(depth);
         for disk in 0..2 {
             assert!(100 * (cost.pages[disk] + cost.superblocks[disk]) <= metadata_percent * writes);

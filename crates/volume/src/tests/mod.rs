@@ -300,7 +300,10 @@ impl Harness {
                     .entry(node)
                     .or_insert_with(|| vec![0; crate::recovery::RECORD_WORDS])[index] = value;
             }
-            Command::Journal(event) => self.events.push((node, event)),
+            Command::Journal(event) => {
+                assert!(self.events.len() < 100_000, "{event:?} repeats without end");
+                self.events.push((node, event));
+            }
         }
     }
 

@@ -255,37 +255,6 @@ fn replicas_without_a_stored_history_replicate() {
 }
 
 #[test]
-fn a_write_waits_for_the_superblock_that_follows_its_intent() {
-    let mut harness = Harness::both();
-    harness.tasks.clear();
-    harness.metadata = Some((A, Vec::new()));
-    harness.submit(write(1));
-    let wrote = |harness: &Harness| {
-        harness
-            .tasks
-            .iter()
-            .any(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. }))
-    };
-    let mut orders = 0;
-    while let Some(id) = harness
-        .metadata
-        .as_mut()
-        .and_then(|(_, stalled_tasks)| (!stalled_tasks.is_empty()).then(|| stalled_tasks.remove(0)))
-    {
-        assert!(
-            !wrote(&harness),
-            "a rollback to this state would be undetectable"
-        );
-        orders += 1;
-        harness.input(A, Input::Done { id, ok: true });
-    }
-    assert!(
-        wrote(&harness) && orders >= 2,
-        "the page, then the superblock: {orders}"
-    );
-}
-
-#[test]
 fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
     for (has_seen, is_promoted) in [(1, false), (2, true)] {
         let mut harness = Harness::both();

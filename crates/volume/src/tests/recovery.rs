@@ -190,8 +190,10 @@ fn a_missing_or_stale_record_causes_a_full_comparison() {
 #[test]
 fn a_disk_error_causes_a_full_comparison() {
     let mut harness = busy();
-    harness.failing.insert(B);
+    harness.stalled.insert(B); // Only the flush fails, and not the superblock that it requires.
     harness.submit(flush(7));
+    harness.failing.insert(B);
+    harness.release(B);
     harness.failing.clear();
     crash(&mut harness, B);
     assert_eq!(resync(&mut harness, 1), ALL);

@@ -157,18 +157,6 @@ fn the_intent_is_durable_before_the_write_is_issued() {
         id: again.unwrap(),
         ok: true,
     });
-    let [
-        Command::Meta {
-            id, at: 0 | 4096, ..
-        },
-    ] = commands[..]
-    else {
-        panic!(
-            "expected a superblock write, got {} commands",
-            commands.len()
-        )
-    };
-    let commands = handle(Input::Done { id, ok: true });
     assert!(
         matches!(
             commands[..],

@@ -99,10 +99,7 @@ fn a_write_waits_until_its_sample_is_durably_removed() {
         orders += 1;
         harness.input(A, Input::Done { id, ok: true });
     }
-    assert!(
-        writes(&harness) == 3 && orders >= 2,
-        "the page, then the superblock: {orders}"
-    );
+    assert_eq!((writes(&harness), orders), (3, 1));
 }
 
 #[test]
@@ -130,7 +127,7 @@ fn sample(bits: &mut DirtyBitmaps, range: Range, on_disk: bool) {
     bits.samples.read(2);
     bits.sampled(2, &[7; 32]);
     for (page, version) in if on_disk { bits.due() } else { Vec::new() } {
-        bits.written(page, version);
+        bits.written(page, version, 1);
     }
 }
 
@@ -165,7 +162,7 @@ fn an_evicted_sample_applies_until_its_page_is_written() {
         "the page on disk still has the first"
     );
     due.into_iter()
-        .for_each(|(page, version)| bits.written(page, version));
+        .for_each(|(page, version)| bits.written(page, version, 1));
     assert!(bits.enter(first, Duration::ZERO).is_empty());
     assert!(!bits.enter(second, Duration::ZERO).is_empty());
 }

@@ -129,7 +129,6 @@ fn find_violation(
 fn unit_test(fault: hotspare_volume::fault::VolumeFault) -> Option<&'static str> {
     use hotspare_volume::fault::VolumeFault as F;
     match fault {
-        F::PageBeforeSuperblock => Some("a_write_waits_for_the_superblock_that_follows_its_intent"),
         F::IntactTooEarly => Some("a_pair_is_intact_only_after_both_sides_have_flushed"),
         F::IntactAfterDiskError => Some("a_disk_error_causes_a_full_comparison"),
         F::StaleRecordUsed => Some("a_missing_or_stale_record_causes_a_full_comparison"),
@@ -346,9 +345,14 @@ fn seeded() -> Vec<(
             "only a replica's current position is checked, not its history",
         ),
         (
-            F::PageBeforeSuperblock,
+            F::FlushBeforeSuperblock,
             "R11",
-            "writes start before the history counter records their write intent",
+            "a flush completes before the history counter records its write intents",
+        ),
+        (
+            F::FuaBeforeSuperblock,
+            "R11",
+            "a FUA write completes before the history counter records its write intent",
         ),
         (
             F::ThirdReplicaIgnored,

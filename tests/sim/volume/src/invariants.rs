@@ -11,6 +11,7 @@
 //! | `asynchronous_is_a_past` | An asynchronous replica that is marked consistent is crash-consistent. | docs/internals/protocol.md |
 //! | `joined_are_equal` | Connected in-sync replicas are identical except for in-flight writes. | R5, R8 |
 //! | `nothing_goes_back` | A restored replica serves only when it has all flushed writes. | R3 |
+//! | `rollback_is_detectable` | A snapshot with a replica's current sequence number has or marks all flushed writes. | R11 |
 //! | `refusal_has_cause` | A replica is refused as restored only if it was. | R12 |
 //! | `samples_are_true` | A disk matches the samples in its metadata unless one of them was restored. | R11 |
 //! | `no_false_alarm` | No replica saves its version unless a disk was restored. | R14 |
@@ -128,7 +129,27 @@ impl Ledger {
     }
 }
 
-/// `flushed_is_kept` for some sectors.
+/// The oldest state of a disk that has its current superblock. No peer could tell a rollback to it from a restart.
+#[derive(Default)]
+pub struct OldestImage {
+    cells: Vec<Cell>,
+    /// The blocks that are marked for every peer, by extents.
+    marked: Vec<u64>,
+}
+
+/// Records the state of a disk whose superblock has just been written or read.
+pub fn take_oldest_image(world: &mut World, node: usize) {
+    let mut marked = vec![u64::MAX; world.shape.extents()];
+    for other in (0..world.nodes.len()).filter(|other| *other != node) {
+        for (all, word) in marked.iter_mut().zip(marked_on_disk(world, node, other)) {
+            *all &= word;
+        }
+    }
+    let cells = world.nodes[node].disk.cells.clone();
+    world.nodes[node].oldest_image = OldestImage { cells, marked };
+}
+
+/// `flushed_is_kept` and `rollback_is_detectable` for some sectors.
 pub fn flushed_is_kept(world: &World, some: impl Iterator<Item = usize> + Clone) {
     if world.record.epoch.0 == 0 {
         return;
@@ -146,6 +167,16 @@ pub fn flushed_is_kept(world: &World, some: impl Iterator<Item = usize> + Clone)
             assert!(
                 found >= floor,
                 "flushed_is_kept: node {node} is in sync and may have {found:x} in sector {at}, where {floor:x} was flushed"
+            );
+            let image = &world.nodes[node].oldest_image;
+            let mut block = world.shape.touched(Range {
+                at: at as u64 * 512,
+                len: 512,
+            });
+            assert!(
+                image.cells[at] >= floor
+                    || block.all(|(extent, mask)| image.marked[extent] & mask != 0),
+                "rollback_is_detectable: a snapshot of node {node} with its current superblock lacks {floor:x} in sector {at}, which is not marked"
             );
         }
     }

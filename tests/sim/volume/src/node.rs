@@ -1,7 +1,7 @@
 //! A simulated node: creation, boot, crash and power failure.
 
 use crate::disk::{Cell, Disk};
-use crate::invariants;
+use crate::invariants::{self, OldestImage};
 use crate::record::Client;
 use crate::socket::Socket;
 use crate::user::User;
@@ -55,6 +55,7 @@ pub struct Node {
     pub ends: Option<u64>,
     /// Snapshots of the disk, with their times.
     pub past: VecDeque<(u64, Disk)>,
+    pub(crate) oldest_image: OldestImage,
     /// The time of the last flush that made new data durable while this replica was up to date with another.
     pub replicated_at: u64,
     /// The disk was restored and has not been resynced. The only guarantee is that it does not serve I/O.
@@ -133,6 +134,7 @@ impl World {
             quiet: false,
             ends: None,
             past: VecDeque::new(),
+            oldest_image: OldestImage::default(),
             replicated_at: 0,
             restored: false,
             crash_record: vec![0; RECORD_WORDS],
@@ -144,6 +146,7 @@ impl World {
         self.nodes[node].boot += 1;
         let boot = self.nodes[node].boot;
         self.check_samples(node);
+        invariants::take_oldest_image(self, node);
         let meta = &self.nodes[node].disk.meta;
         let (sequence, content) =
             layout::read_superblocks(meta).expect("whole_metadata: a superblock is damaged");

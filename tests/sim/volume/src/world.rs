@@ -14,7 +14,7 @@ use hotspare_core::rng::Rng;
 use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
 use hotspare_volume::message::ToReplica;
 use hotspare_volume::{
-    BufferId, Command, DiskTask, Event, Geometry, Input, Op, PromotionError, Range,
+    BufferId, Command, DiskTask, Event, Geometry, Input, Op, PromotionError, Range, layout,
 };
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
@@ -652,6 +652,9 @@ impl World {
         };
         if !fails {
             self.nodes[node].disk.write_meta(at, &bytes);
+            if at < layout::page_at(&self.shape, 0, 0) {
+                invariants::take_oldest_image(self, node);
+            }
         }
         self.handle(node, Input::Done { id, ok: !fails });
     }
