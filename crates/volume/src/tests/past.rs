@@ -275,3 +275,27 @@ fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
         assert_eq!(harness.copies[&A].status().primary.is_some(), is_promoted);
     }
 }
+
+#[test]
+fn the_sequence_advances_while_an_extent_is_hot() {
+    let mut harness = Harness::both();
+    harness.submit(write(1));
+    harness.run(3000);
+    let before = harness.copies[&A].mark();
+    harness.run(1100);
+    assert!(harness.copies[&A].mark() > before);
+}
+
+#[test]
+fn a_superblock_from_before_the_peers_mark_allows_no_clear() {
+    let mut harness = Harness::both();
+    harness.submit(write(1));
+    harness.run(3000);
+    harness.submit(write(2));
+    harness.metadata = Some((A, Vec::new()));
+    harness.input(A, Input::Checkpoint);
+    let id = harness.metadata.as_ref().unwrap().1[0];
+    harness.submit(flush(3));
+    harness.input(A, Input::Done { id, ok: true });
+    assert!(harness.copies[&A].bits.has_deferred_clears());
+}

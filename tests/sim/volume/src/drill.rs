@@ -7,7 +7,7 @@ use std::process::ExitCode;
 /// Traces `seed` with the rule disabled, or searches for a seed that detects the fault.
 #[cfg(feature = "faults")]
 pub fn drill(name: &str, seed: Option<u64>, profiles: &[Profile], table: Option<&str>) -> ExitCode {
-    use hotspare_volume::fault::{VolumeFault, disable_rule};
+    use hotspare_volume::fault::disable_rule;
     let all: Vec<_> = seeded()
         .into_iter()
         .filter(|(fault, ..)| name.is_empty() || format!("{fault:?}") == name)
@@ -42,14 +42,10 @@ pub fn drill(name: &str, seed: Option<u64>, profiles: &[Profile], table: Option<
                     // The rules for restored disks matter only in profiles that restore disks, and those for the
                     // size only in profiles that grow.
                     let restores = ["R11", "R12"].contains(rule);
-                    // This fault takes some hundred runs with three replicas, so other profiles would use up its time.
-                    let is_rare =
-                        *fault == VolumeFault::RollbackBySequenceOnly && profiles.len() > 1;
                     let fitting = profiles
                         .iter()
                         .filter(|profile| !restores || profile.restores.is_some())
-                        .filter(|profile| *rule != "size" || profile.grows)
-                        .filter(|profile| !is_rare || profile.name == "restored-three");
+                        .filter(|profile| *rule != "size" || profile.grows);
                     let row = match unit_test(*fault) {
                         Some(name) => Some(format!("unit test `{name}` | | | ")),
                         None => find_violation(*fault, &fitting.cloned().collect::<Vec<_>>()),
@@ -129,6 +125,13 @@ fn find_violation(
 fn unit_test(fault: hotspare_volume::fault::VolumeFault) -> Option<&'static str> {
     use hotspare_volume::fault::VolumeFault as F;
     match fault {
+        F::RollbackBySequenceOnly => {
+            Some("a_restored_primary_is_detected_by_its_peer_and_steps_down")
+        }
+        F::SequenceIgnoresHotWrites => Some("the_sequence_advances_while_an_extent_is_hot"),
+        F::ClearsBeforeHistoryMark => {
+            Some("a_superblock_from_before_the_peers_mark_allows_no_clear")
+        }
         F::IntactTooEarly => Some("a_pair_is_intact_only_after_both_sides_have_flushed"),
         F::IntactAfterDiskError => Some("a_disk_error_causes_a_full_comparison"),
         F::StaleRecordUsed => Some("a_missing_or_stale_record_causes_a_full_comparison"),
