@@ -10,7 +10,9 @@ use hotspare_ui::args::{Command, GroupCommand, VolumeCommand};
 /// Returns the nodes that can run `command` in place of this one.
 fn other_nodes(command: &Command) -> Result<Vec<String>> {
     let (name, group) = match command {
-        Command::Out { node, .. } | Command::Back { node, .. } => (node.as_ref(), None),
+        Command::Out { node, .. } | Command::Back { node, .. } if node.is_some() => {
+            (node.as_ref(), None)
+        }
         Command::Stop(it) | Command::Start(it) | Command::Restart(it) => {
             let GroupCommand { group, .. } = it;
             (None, Some(group))

@@ -53,8 +53,8 @@ with subtest("no daemon"):
     for command in ("hotspare status", "hotspare switchover", "hotspare pause", "hotspare-lease hold jobs -- true"):
         says(client, command, 69, "systemctl start")
     says(client, "hotspare-heartbeat listen", 69, "systemctl start")
-    for command in ("hotspare switchover", "hotspare pause"):
-        says(witness, command, 69, "witness is not a candidate and does not run hotspare-leased; run this on alpha or beta")
+    says(witness, "hotspare switchover", 69, "witness is not a candidate and does not run hotspare-leased; run this on alpha or beta")
+    says(witness, "hotspare pause", 69, "Run this command on beta")  # it has no ssh
 
 with subtest("a machine that only votes says what it knows, to people and to scripts"):
     says(witness, "script -qec 'hotspare status' /dev/null", 0, "default runs on alpha")  # people read it; a script gets JSON
