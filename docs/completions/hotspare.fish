@@ -83,7 +83,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l copy-from -d 'Copy the service\'s files from this node to the other candidates, now and after each change, and align the ids' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l outage-budget -d 'Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks that pause' -r
-complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l name -d 'Cluster name [default: the name of the first unit]' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l name -d 'Cluster name [default: the first unit that is not a database]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l group -d 'Name of the service\'s group [default: default]. A new name adds the service to an existing cluster' -r -f -a "(hotspare names groups 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l hostname -d 'Host name that the units see on every node, for a service that ties its data to that name' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l probe -d 'Fail over if this check of the service fails: a URL, ADDRESS:PORT, or a command with an absolute path. Repeatable' -r
