@@ -39,8 +39,10 @@ measure("push of new groups", "hotspare push --yes", samples=1, before=f"cat /ro
 measure("push of new addresses", "hotspare push --yes", samples=1, before=f"cat /root/addresses >> {CONFIG}")
 measure("push of a comment", "hotspare push --yes", before=f"echo '// more' >> {CONFIG}")
 measure("setup, repeated", CREATE)
-for name in ("push", "apply", "status", "check", "doctor", "drift"):
+for name in ("push", "apply", "status", "check", "drift"):
     measure(name, f"hotspare {name}")
+# doctor rightly reports that a container has no block driver.
+measure("doctor", "(hotspare doctor || true) | grep '^ok *start'")
 measure("switchover", "hotspare switchover default", samples=2 * SAMPLES)
 measure("backup", f"hotspare volume backup --to {IMAGE}", node=beta)
 site.assert_intact()
