@@ -15,7 +15,7 @@ describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*
 help:    ## List the everyday targets
 	@$(call describe,Everyday,demo test check fix unit lab)
 	@$(call describe,Building and installing,build install uninstall deb dist book)
-	@$(call describe,More,help-all)
+	@$(call describe,Help,help help-all)
 help-all: help ## Also list the targets for further tests, proofs and benchmarks
 	@$(call describe,More tools,tools witness)
 	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice soak torture torture-disk torture-db)

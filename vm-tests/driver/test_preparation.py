@@ -72,7 +72,7 @@ class Demo(unittest.TestCase):
 class OtherTargets(unittest.TestCase):
     def test_help_lists_every_described_target(self):
         described = re.findall(r"^([a-z-]+): .*##", (cluster.REPO / "Makefile").read_text(), re.MULTILINE)
-        self.assertCountEqual(re.findall(r"^  ([a-z-]+)", output("make", "help"), re.MULTILINE), described)
+        self.assertCountEqual(re.findall(r"^  ([a-z-]+)", output("make", "help-all"), re.MULTILINE), described)
 
     def test_every_unit_test_is_either_quick_or_long(self):
         profiles = tomllib.loads((cluster.REPO / ".config/nextest.toml").read_text())["profile"]
